@@ -13,10 +13,10 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults.disk import power_cut, power_cut_everywhere
+from pytest_rmqha.probes.power_cuts.loss import measure_age
+from pytest_rmqha.probes.power_cuts.power_cut import cut_power_under_load
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.queue_load import to_target
-from suites.restart.power_cut import cut_power_under_load
-from suites.restart.power_cut_loss import measure_age
 
 
 def measure(stage: Stage, *, everywhere: bool) -> str:

@@ -4,9 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.probes.clients.idle_connections import IDLE_FOR, RUNNING_CLIENTS
 from pytest_rmqha.testing.run import Run, has_shipped_id, is_known_to_run, rank_subject
-
-from .general.idle_connections import IDLE_FOR, RUNNING_CLIENTS
 
 FOLDER = Path(__file__).parent
 

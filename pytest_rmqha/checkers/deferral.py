@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 
-from pytest_rmqha.checkers.verdict import HOOKS, build_error, install_hook, judge
+from pytest_rmqha.checkers.verdict import build_error, judge, recording
 from pytest_rmqha.errors import UNCHECKED_REST, InvariantNotUpheld, NoVerdict, UnsupportedSetting, add_further_error
 from pytest_rmqha.model.findings.verdict import FINISHES, Outcome, Verdict
 
@@ -17,12 +17,7 @@ def defer_failures(save: Callable[[Sequence[Verdict]], object]) -> Iterator[None
     ``save`` receives them instead if the session is interrupted.
     """
     deferred: list[Verdict] = []
-
-    def defer(error: InvariantNotUpheld | NoVerdict) -> bool:
-        deferred.extend(error.verdicts)
-        return True
-
-    with install_hook(HOOKS.defer, defer):
+    with recording(deferred=deferred):
         try:
             yield
         except KeyboardInterrupt:
@@ -54,8 +49,3 @@ def to_unfinished(error: Exception) -> Verdict | None:
     if not isinstance(error, NoVerdict) or isinstance(error, UnsupportedSetting):
         return None
     return Verdict(Outcome.UNDECIDED, FINISHES, str(error), blames_machine=error.blames_machine)
-
-
-def raise_at_once() -> contextlib.AbstractContextManager[None]:
-    """Suspend ``defer_failures`` for a shared experiment, whose failure must reach every test that observes it."""
-    return install_hook(HOOKS.defer, lambda _: False)

@@ -1,7 +1,7 @@
 """Runs checkers and judges their verdicts. The worst outcome wins, and a check without evidence is UNDECIDED.
 
-The user can accept a broken service level (see ``Hooks``). It stays BROKEN but does not end the test, so later checks
-still run. A safety check cannot be accepted.
+The user can accept a broken service level (see ``Recorder``). It stays BROKEN but does not end the test, so later
+checks still run. A safety check cannot be accepted.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ import math
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
+from typing import Any
 
 from pytest_rmqha.base.waiting import format_error
+from pytest_rmqha.checkers.time_limits import excuse_time_limit
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.findings.verdict import Acceptance, Outcome, Verdict
 from pytest_rmqha.workload.history import History
@@ -24,41 +25,40 @@ TRACEBACK_ENTRIES = 3
 Checker = Callable[[History], Verdict]
 
 
-@dataclass(frozen=True)
-class Hooks:
-    """The steps of ``judge``, in order.
+@dataclass(eq=False, kw_only=True)
+class Recorder:
+    """The terms on which ``judge`` treats the verdicts of a block, and the verdicts that it has reached there."""
 
-    ``accept`` is asked about every broken service level with a known value, and every defect of the files.
-    ``revise`` may replace a verdict that was not accepted, using facts that only the session has. ``record`` receives
-    every verdict before ``judge`` raises. The last hook of ``defer`` may take over the error, so that the test goes on.
+    accept: Callable[[Verdict], Acceptance] = lambda _verdict: Acceptance()
+    """Is asked about every broken service level with a known value, and about every defect of the files."""
+    describe_overload: Callable[[], str] = str
+    """Returns why a missed time limit is undecided. The default, ``str()``, gives no reason."""
+    deferred: list[Verdict] | None = None
+    """If this is a list, ``judge`` does not raise. It adds the verdicts of its error here, and the test goes on."""
+    verdicts: list[Verdict] = field(default_factory=list)
+
+
+# A test calls ``judge`` without its stage, and from any thread, so the open recorders cannot be passed to it.
+_open_recorders: list[Recorder] = []
+
+
+def _get_recorder() -> Recorder:
+    """Return the innermost recorder, or one with the default terms."""
+    return _open_recorders[-1] if _open_recorders else Recorder()
+
+
+@contextlib.contextmanager
+def recording(**terms: Any) -> Iterator[list[Verdict]]:
+    """Collect every verdict that is reached in the block, in order. The enclosing blocks receive them too.
+
+    ``terms`` are fields of ``Recorder``. The others are those of the enclosing block.
     """
-
-    accept: list[Callable[[Verdict], Acceptance]]
-    revise: list[Callable[[Verdict], Verdict]]
-    record: list[Callable[[Verdict], object]]
-    defer: list[Callable[[InvariantNotUpheld | NoVerdict], bool]] = field(default_factory=list)
-
-
-HOOKS = Hooks(accept=[], revise=[], record=[])
-_Hook = TypeVar("_Hook")
-
-
-@contextlib.contextmanager
-def install_hook(step: list[_Hook], hook: _Hook) -> Iterator[None]:
-    """Add a hook to a step of ``HOOKS`` for the duration of the block."""
-    step.append(hook)
+    recorder = replace(_get_recorder(), verdicts=[], **terms)
+    _open_recorders.append(recorder)
     try:
-        yield
+        yield recorder.verdicts
     finally:
-        step.remove(hook)
-
-
-@contextlib.contextmanager
-def recording() -> Iterator[list[Verdict]]:
-    """Collect every verdict reached in the block, in order. Nested recordings each receive all verdicts."""
-    verdicts: list[Verdict] = []
-    with install_hook(HOOKS.record, verdicts.append):
-        yield verdicts
+        _open_recorders.remove(recorder)
 
 
 def verify(history: History, *checkers: Checker) -> tuple[Verdict, ...]:
@@ -75,20 +75,20 @@ def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
     if not verdicts:
         raise NoVerdict("nothing was asserted: no checker was given")
 
-    verdicts = tuple(_apply_agreement(verdict) for verdict in verdicts)
-    for revise in tuple(HOOKS.revise):
-        verdicts = tuple(verdict if verdict.is_accepted else revise(verdict) for verdict in verdicts)
-    for verdict in verdicts:
-        for hook in tuple(HOOKS.record):
-            hook(verdict)
+    recorder = _get_recorder()
+    verdicts = tuple(_apply_agreement(verdict, recorder) for verdict in verdicts)
+    verdicts = tuple(_excuse_overload(verdict, recorder) for verdict in verdicts)
+    for open_recorder in _open_recorders:
+        open_recorder.verdicts += verdicts
 
     worst = max((verdict.outcome for verdict in verdicts if not verdict.is_accepted), default=Outcome.HELD)
     if worst is Outcome.HELD:
         return verdicts
     error = build_error(verdicts, worst)
-    if HOOKS.defer and HOOKS.defer[-1](error):
-        return verdicts
-    raise error
+    if recorder.deferred is None:
+        raise error
+    recorder.deferred += error.verdicts
+    return verdicts
 
 
 def build_error(verdicts: Iterable[Verdict], worst: Outcome) -> InvariantNotUpheld | NoVerdict:
@@ -104,21 +104,25 @@ def build_error(verdicts: Iterable[Verdict], worst: Outcome) -> InvariantNotUphe
 
 def is_accepted(verdict: Verdict) -> bool:
     """Return whether ``judge`` would accept this verdict as an agreed deviation."""
-    return _apply_agreement(verdict).is_accepted
+    return _apply_agreement(verdict, _get_recorder()).is_accepted
 
 
-def _apply_agreement(verdict: Verdict) -> Verdict:
-    """Ask the ``accept`` hooks about a broken service level with a finite value, or about a defect of the files."""
+def _apply_agreement(verdict: Verdict, recorder: Recorder) -> Verdict:
     verdict = replace(verdict, is_accepted=False)  # a test cannot accept its own verdict
     has_value = verdict.measured is not None and math.isfinite(verdict.measured)
     is_acceptable = bool(verdict.defect) or (bool(verdict.measure) and has_value)
     if verdict.outcome is not Outcome.BROKEN or not is_acceptable:
         return verdict
 
-    answers = [ask(verdict) for ask in tuple(HOOKS.accept)]
-    explanations = [answer.explanation for answer in answers if answer.explanation]
-    reason = "; ".join([verdict.reason, *explanations])
-    return replace(verdict, reason=reason, is_accepted=any(answer.is_accepted for answer in answers))
+    answer = recorder.accept(verdict)
+    reason = f"{verdict.reason}; {answer.explanation}" if answer.explanation else verdict.reason
+    return replace(verdict, reason=reason, is_accepted=answer.is_accepted)
+
+
+def _excuse_overload(verdict: Verdict, recorder: Recorder) -> Verdict:
+    if verdict.outcome is not Outcome.BROKEN or verdict.is_accepted:  # spare the machine the measurement
+        return verdict
+    return excuse_time_limit(verdict, recorder.describe_overload())
 
 
 def get_checker_name(checker: object) -> str:

@@ -33,8 +33,7 @@ from pytest_rmqha.backends.cpu import (
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import is_timeout
-from pytest_rmqha.checkers.time_limits import excuse_time_limit, explain_overload
-from pytest_rmqha.checkers.verdict import HOOKS, install_hook
+from pytest_rmqha.checkers.time_limits import explain_overload
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.protocols import MemoryKills
@@ -168,17 +167,6 @@ def _record_overload(stage: Stage, monitor: CpuMonitor) -> None:
     stage.overload = monitor.describe_overload()
     if doubt := monitor.describe_clock_doubt():  # as a safety verdict, it makes even a pass undecided
         stage.safety += (Verdict(Outcome.UNDECIDED, CLOCKS, f"not measured: {doubt}", blames_machine=True),)
-
-
-def excuse_time_limits(describe_overload: Callable[[], str]) -> contextlib.AbstractContextManager[None]:
-    """Make the time limits that are missed in the block undecided, whenever ``describe_overload`` gives a reason."""
-
-    def revise(verdict: Verdict) -> Verdict:
-        if verdict.outcome is not Outcome.BROKEN:  # nothing to excuse, so spare the machine the measurement
-            return verdict
-        return excuse_time_limit(verdict, describe_overload())
-
-    return install_hook(HOOKS.revise, revise)
 
 
 def describe_overload_so_far(stage: Stage) -> str:

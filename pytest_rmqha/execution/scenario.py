@@ -9,13 +9,13 @@ from functools import partial
 from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.backends.slow_boot import BootExtender
+from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.execution.judge import Judge
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.execution.mirroring import detect_mirroring
 from pytest_rmqha.execution.overload import (
     MemoryKillWatch,
     describe_overload_so_far,
-    excuse_time_limits,
     watch_for_overload,
 )
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
@@ -96,7 +96,7 @@ class OpenStack:
             with open_stage(stack, settings, name, allowed_logs, is_loaded=load is not None) as stage:
                 stage.objectives = Objectives({}, settings.is_reference, len(stack.cluster.nodes))
                 stage.may_mirror = detect_mirroring(stack, settings)
-                with carry_load(stage, load), excuse_time_limits(lambda: describe_overload_so_far(stage)):
+                with carry_load(stage, load), recording(describe_overload=partial(describe_overload_so_far, stage)):
                     yield stage
         except BaseException as error:
             if stage is not None and (failure := Judge().conclude(stage.safety, error).error):

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from pytest_rmqha.model.budgets import Budgets
     from pytest_rmqha.model.releases.series import Series
     from pytest_rmqha.model.topology import Topology
+    from pytest_rmqha.plugin.runtest.stage_fixture import Observer
     from pytest_rmqha.scenarios.checks import Diagnoser
     from pytest_rmqha.scenarios.stage import Stage
     from pytest_rmqha.settings.settings import Settings
@@ -81,13 +82,13 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
 
 
 @pytest.fixture
-def rmq_observe(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Callable[[Callable[[Stage], Any]], Any]:  # noqa: ARG001
+def rmq_observe(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Observer:  # noqa: ARG001
     """``rmq_observe(experiment)`` runs ``experiment(stage)`` once per session and returns its result on every call.
 
     One fault can thus serve several scenarios, each with its own test. If the experiment raises or the stack does not
     recover, all of these tests fail.
     """
-    return cast("Callable[..., Any]", _delegate(request))
+    return cast("Observer", _delegate(request))
 
 
 @pytest.fixture(scope="session")

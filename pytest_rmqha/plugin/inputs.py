@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from contextlib import AbstractContextManager
 from datetime import date, datetime
 
 import pytest
 
 from pytest_rmqha.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.base.waiting import grant_grace
-from pytest_rmqha.checkers.verdict import HOOKS, install_hook
+from pytest_rmqha.model.findings.verdict import Acceptance, Verdict
 from pytest_rmqha.model.objectives import USUAL_BROKERS, Objectives
 from pytest_rmqha.plan.forecast import Forecast
 from pytest_rmqha.plan.inputs import Inputs, can_compare_failures
@@ -58,11 +57,9 @@ def get_objectives(config: pytest.Config) -> Objectives:
     return Objectives(get_agreement(config).objectives, config.stash[SETTINGS].is_reference, brokers)
 
 
-def accept_deviations(item: pytest.Item) -> AbstractContextManager[None]:
-    """Accept the missed service levels that the agreement lists for this test, and the defects that it lists."""
-    agreement = get_agreement(item.config)
-    day = get_day(item.config)
-    return install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, item.stash[MARKS].ids, verdict, day))
+def accept_deviation(item: pytest.Item, verdict: Verdict) -> Acceptance:
+    """Return whether the agreement lists this missed service level for the test, or lists this defect."""
+    return apply_deviations(get_agreement(item.config), item.stash[MARKS].ids, verdict, get_day(item.config))
 
 
 def compares_failures(config: pytest.Config) -> bool:

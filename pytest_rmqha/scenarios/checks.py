@@ -216,7 +216,7 @@ def skip_diagnosis(_symptom: Symptom, host: str | Iterable[str] | None = None) -
     """Stand in for a ``Diagnoser`` where no diagnosis is wanted."""
 
 
-def makes_progress(workload: Workload, within: Budget, **options: Any) -> bool:
+def makes_progress(workload: Workload, within: Budget | float, **options: Any) -> bool:
     """Wait like ``Workload.await_progress``, and return whether the clients were served in time."""
     try:
         workload.await_progress(within=within, **options)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from pytest_rmqha.base.waiting import Budget, to_budget
 from pytest_rmqha.checkers.availability.availability import (
@@ -18,14 +20,15 @@ from pytest_rmqha.checkers.messages.delivery import (
 )
 from pytest_rmqha.checkers.messages.ordering import order_is_kept
 from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import Checker
-from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
+from pytest_rmqha.checkers.verdict import Checker, verify
+from pytest_rmqha.errors import HarnessError, NoVerdict, UnsupportedSetting
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model import objectives
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.scenarios.checks import Diagnoser, attach_diagnosis, report_tick_time_cost, skip_diagnosis
-from pytest_rmqha.workload.history import Stream
+from pytest_rmqha.workload.history import History, Stream
 
 INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, redeliveries_are_flagged, order_is_kept)
 """The safety checkers that apply even where a loss is expected."""
@@ -46,6 +49,67 @@ STALL_SYMPTOMS: Mapping[str, tuple[Symptom, ...]] = {
 }
 """The mechanisms that can keep clients waiting, by situation."""
 _PARTITIONS = (objectives.CLEAN_PARTITION, objectives.SILENT_PARTITION, objectives.ISOLATED_BROKER)
+
+
+class Oracle(ABC):
+    """Derives time limits and standard checks from the faults of an experiment.
+
+    A test has one as ``rmq_stage`` if it injects the faults itself, and as ``rmq_observe`` if it observes them.
+    """
+
+    @property
+    @abstractmethod
+    def faults(self) -> Sequence[Fault]:
+        """The faults that have taken effect."""
+
+    @property
+    @abstractmethod
+    def budget(self) -> Budgets:
+        """The time limits of every situation."""
+
+    @property
+    @abstractmethod
+    def diagnose(self) -> Diagnoser:
+        """A function that finds the configuration lines which can cause a symptom."""
+
+    @property
+    def situation(self) -> str:
+        """The situation of the faults that have taken effect. Raise HarnessError unless they agree on one."""
+        situations = {fault.situation for fault in self.faults}
+        if len(situations) != 1 or "" in situations:
+            faults = ", ".join(f"“{fault}”" for fault in self.faults) or "none"
+            raise HarnessError(
+                f"the faults so far ({faults}) do not name one situation, whose time limits would apply; "
+                "pass situation= to verify_service, or use budget.of"
+            )
+        return situations.pop()
+
+    def limit(self, metric: str) -> Budget:
+        """Return a time limit for the fault that has taken effect, such as that on ``"publishing"``."""
+        return self.budget.of(self.situation, metric)
+
+    def verify_service(
+        self,
+        history: History,
+        *,
+        situation: str = "",
+        symptoms: Sequence[Symptom] | None = None,
+        every_connection: bool = False,
+        **options: Any,
+    ) -> None:
+        """Verify that no message was harmed, and that clients were served within the limits of the fault's situation.
+
+        ``every_connection`` limits the time that each client takes to connect. See ``build_checkers`` for the rest.
+        """
+        situation = situation or self.situation
+        checkers = build_checkers(self.budget, situation, self.diagnose, symptoms=symptoms, **options)
+        if every_connection:
+            checkers += (build_connection_checker(self.budget, situation, self.diagnose, symptoms=symptoms),)
+        verify(history, *checkers)
+
+    def verify_safety(self, history: History, *, is_partition: bool = False) -> None:
+        """Verify only that no message was lost, invented or reordered, for a workload that is allowed to stall."""
+        verify(history, *build_safety_checkers(self.diagnose, is_partition=is_partition))
 
 
 def build_checkers(

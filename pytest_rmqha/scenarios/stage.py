@@ -11,7 +11,7 @@ import contextlib
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property, partial
+from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -20,13 +20,11 @@ from pytest_rmqha.base.timeline import Event, EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
 from pytest_rmqha.checkers.availability.vip import interruptions, stretches
-from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.budgets import Budgets
-from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import Objectives
@@ -40,7 +38,7 @@ from pytest_rmqha.scenarios.at_risk import record_at_risk
 from pytest_rmqha.scenarios.backlog import LeaderBacklog
 from pytest_rmqha.scenarios.checks import Diagnoser, make_diagnoser
 from pytest_rmqha.scenarios.leased_stack import Guard, LeasedStack, require_disposable
-from pytest_rmqha.scenarios.oracle import build_checkers, build_connection_checker, build_safety_checkers
+from pytest_rmqha.scenarios.oracle import Oracle
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.sharing import FaultSharing
 from pytest_rmqha.stack.balancers import Balancer
@@ -65,7 +63,7 @@ class RunningApplication(Protocol):
 
 
 @dataclass
-class Stage:
+class Stage(Oracle):
     """The stack as one scenario sees it."""
 
     name: str
@@ -142,52 +140,15 @@ class Stage:
 
     @property
     def budget(self) -> Budgets:
-        """The time limits of every situation."""
         return Budgets(self.stated_limits, self.objectives)
 
-    @cached_property
+    @property
     def diagnose(self) -> Diagnoser:
-        """A function that finds the configuration lines which can cause a symptom."""
         return make_diagnoser(self.stack)
 
     @property
-    def situation(self) -> str:
-        """The situation of the faults that have taken effect. Raise HarnessError unless they agree on one."""
-        situations = {fault.situation for fault in self.chaos.confirmed}
-        if len(situations) != 1 or "" in situations:
-            faults = ", ".join(f"“{fault}”" for fault in self.chaos.confirmed) or "none"
-            raise HarnessError(
-                f"the faults so far ({faults}) do not name one situation, whose time limits would apply; "
-                "pass situation= to verify_service, or use budget.of"
-            )
-        return situations.pop()
-
-    def limit(self, metric: str) -> Budget:
-        """Return a time limit for the fault that has taken effect, such as that on ``"publishing"``."""
-        return self.budget.of(self.situation, metric)
-
-    def verify_service(
-        self,
-        history: History,
-        *,
-        situation: str = "",
-        symptoms: Sequence[Symptom] | None = None,
-        every_connection: bool = False,
-        **options: Any,
-    ) -> None:
-        """Verify that no message was harmed, and that clients were served within the limits of the fault's situation.
-
-        ``every_connection`` limits the time that each client takes to connect. See ``build_checkers`` for the rest.
-        """
-        situation = situation or self.situation
-        checkers = build_checkers(self.budget, situation, self.diagnose, symptoms=symptoms, **options)
-        if every_connection:
-            checkers += (build_connection_checker(self.budget, situation, self.diagnose, symptoms=symptoms),)
-        verify(history, *checkers)
-
-    def verify_safety(self, history: History, *, is_partition: bool = False) -> None:
-        """Verify only that no message was lost, invented or reordered, for a workload that is allowed to stall."""
-        verify(history, *build_safety_checkers(self.diagnose, is_partition=is_partition))
+    def faults(self) -> Sequence[Fault]:
+        return self.chaos.confirmed
 
     def expect_loss(self, *streams: str, reason: str) -> None:
         """Declare that the scenario loses confirmed messages of these streams on purpose. Names may contain ``*``."""

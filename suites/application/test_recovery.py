@@ -12,6 +12,18 @@ from functools import partial
 
 import pytest
 
+from pytest_rmqha.application.aimed_faults import (
+    finish_checks,
+    hit_each,
+    hold_fault,
+    list_missed,
+    locate_connections,
+    locate_leaders,
+    require_attempt,
+    require_publishers,
+    require_queues,
+    start_and_await_attempt,
+)
 from pytest_rmqha.application.recovery import check_recovery, find_last_time, shows_recovery
 from pytest_rmqha.application.starting import create_application, start_application
 from pytest_rmqha.testing import (
@@ -40,18 +52,6 @@ from pytest_rmqha.testing import (
 )
 
 from ..partitions.isolated_backend import give_metadata_leadership
-from .aimed_faults import (
-    finish_checks,
-    hit_each,
-    hold_fault,
-    list_missed,
-    locate_connections,
-    locate_leaders,
-    require_attempt,
-    require_publishers,
-    require_queues,
-    start_and_await_attempt,
-)
 
 pytestmark = pytest.mark.rmq_requires("app")
 

@@ -13,6 +13,14 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 
+from pytest_rmqha.probes.vip.stale_arp import GARP_DELAY, Announcements, expire_stale_entry, points_to
+from pytest_rmqha.probes.vip.takeover import (
+    await_preemption,
+    await_takeover,
+)
+from pytest_rmqha.probes.vip.vip_members import find_instances
+from pytest_rmqha.probes.vip.worst_moment import inject_at_worst_moment
+from pytest_rmqha.probes.waits import await_stable, count_confirms
 from pytest_rmqha.testing import (
     Balancer,
     Budget,
@@ -22,29 +30,21 @@ from pytest_rmqha.testing import (
     History,
     InvariantNotUpheld,
     Stage,
-    Symptom,
     Vip,
     Workload,
     clock,
     experiment,
+    find_last_event,
     keepalived_killed,
+    makes_progress,
     seconds,
     vrrp_dropped,
     watch_for,
     with_grace,
 )
-from pytest_rmqha.testing.checks import blaming, find_last_event, gaps_under_load, list_events, makes_progress
+from pytest_rmqha.testing.checks import gaps_under_load
 from pytest_rmqha.testing.files import parse_statements, read, read_advertisement_interval
 from pytest_rmqha.testing.stack import list_processes, match_advertisements
-
-from ..general.balancer_failover import LONGEST_WATCH, await_fail_back
-from ..shared.waits import await_stable, count_confirms
-from .slow_timers import await_successor
-from .stale_arp import GARP_DELAY, Announcements, expire_stale_entry, points_to
-from .vip_members import find_instances
-from .worst_moment import inject_at_worst_moment
-
-TAKEN_WITHIN = seconds(15)
 
 SPLIT_WITHIN = seconds(40)
 ONE_AGAIN_WITHIN = seconds(15)
@@ -63,13 +63,6 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
         await_preemption(stage)
         workload.await_progress(within=seconds(15))
     return holder
-
-
-def await_takeover(stage: Stage, workload: Workload, former: Balancer) -> None:
-    """Wait until a peer holds the VIP and serves the workload. If none takes the VIP, the checks report that."""
-    if successor := find_successor(stage, former):
-        with blaming([Symptom.CONNECTIONS_SERVED], [successor.service]):
-            workload.await_progress(within=seconds(15))
 
 
 @dataclass
@@ -108,29 +101,6 @@ class HaproxyKill:
                 fault.heal()
 
         return replace(fault, inject=inject, in_effect=in_effect, heal=heal)
-
-
-def await_preemption(stage: Stage) -> None:
-    """Keep the load running until keepalived leaves the VIP in place, so that every run sees the same moves."""
-    await_fail_back(stage, stage.vip)
-    if max(stage.vip.election_times.values(), default=0.0) <= LONGEST_WATCH:  # otherwise the lease waits for it
-        stage.vip.await_election()
-
-
-def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:
-    """Return when the balancer was first seen holding the VIP after ``since``, or infinity."""
-    earliest = math.inf
-    for event in list_events(stage.events, EventKind.VIP):
-        is_holder = event.data.get("member") == str(balancer) and event.data.get("held")
-        if is_holder and event.subject == stage.vip.address and event.at > since:
-            earliest = min(earliest, event.at)
-    return earliest
-
-
-def find_successor(stage: Stage, former: Balancer) -> Balancer | None:
-    """Wait until another balancer alone holds the VIP, and return it. Return None on a timeout."""
-    with stage.timeline.waiting("the VIP to be taken over"):
-        return await_successor(stage, stage.vip, former, TAKEN_WITHIN)
 
 
 def watch_holders_during_outage(stage: Stage, workload: Workload, duration: float) -> set[str]:

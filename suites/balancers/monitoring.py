@@ -12,6 +12,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pytest_rmqha.probes.balancers import balancer_logs as logs
+from pytest_rmqha.probes.balancers.reaction import await_reaction
+from pytest_rmqha.probes.events import find_last_injection
+from pytest_rmqha.probes.ports.logins import Login, is_kept_out, probe_login
+from pytest_rmqha.probes.ports.port_gaps import find_management_gaps
+from pytest_rmqha.probes.vip.vip_moves import takeover_time
 from pytest_rmqha.testing import (
     Balancer,
     History,
@@ -32,13 +38,6 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.files import SECONDS
 from pytest_rmqha.testing.stack import node as node_faults
-
-from ..shared.events import find_last_injection
-from ..shared.logins import Login, is_kept_out, probe_login
-from ..shared.port_gaps import find_management_gaps
-from . import balancer_logs as logs
-from .failover import takeover_time
-from .reaction import await_reaction
 
 NEW_CONNECTIONS = 24
 SHARE_DIVISOR = 6  # each of three brokers must receive half of its fair share

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from pytest_rmqha.probes.vip.vip_members import list_untried_standbys
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,
@@ -37,8 +38,6 @@ from pytest_rmqha.testing import (
 from pytest_rmqha.testing.files import find_haproxy_config, get_word, parse_duration, read_sections
 from pytest_rmqha.testing.run import deselect
 from pytest_rmqha.testing.stack import list_haproxy_workers
-
-from .vip_members import list_untried_standbys
 
 WATCH = 5.0  # seconds for keepalived's check to fail twice
 LATEST_AWAITED_HARD_STOP = 15.0  # seconds; a later one is brought forward

@@ -11,6 +11,21 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
+from pytest_rmqha.probes.balancers.detection import find_slowest_detections, list_non_amqp_servers
+from pytest_rmqha.probes.balancers.reaction import watch_survivors
+from pytest_rmqha.probes.balancers.slow_timers import note_pending_detection
+from pytest_rmqha.probes.vip.takeover import await_preemption, await_takeover, find_successor
+from pytest_rmqha.probes.vip.vip_members import list_untried_standbys
+from pytest_rmqha.probes.vip.vip_moves import (
+    VipFailover,
+    count_interruptions,
+    has_preempted,
+    measure_failover,
+    omit_fail_back,
+    takeover_time,
+)
+from pytest_rmqha.probes.vip.worst_moment import inject_at_worst_moment
+from pytest_rmqha.probes.waits import await_stable
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_FREEZE,
@@ -51,6 +66,7 @@ from pytest_rmqha.testing import (
     combine_diagnoses,
     find_clients,
     find_event,
+    find_last_event,
     format_count,
     format_groups,
     format_names,
@@ -70,29 +86,17 @@ from pytest_rmqha.testing import (
     verify,
     with_grace,
 )
-from pytest_rmqha.testing.checks import find_last_event
 
 from ..node_failure.leader_killed import LeaderKilled, kill_leader_node
 from ..partitions.isolated_backend import choose_victim
-from ..shared.waits import await_stable
-from .detection import find_slowest_detections, list_non_amqp_servers
 from .failover import (
     HaproxyKill,
     TwoHolders,
-    await_preemption,
-    await_takeover,
     drop_vrrp_packets,
-    find_successor,
     kill_keepalived,
     run_failover,
-    takeover_time,
     watch_holders_during_outage,
 )
-from .reaction import watch_survivors
-from .slow_timers import note_pending_detection
-from .vip_members import list_untried_standbys
-from .vip_moves import VipFailover, count_interruptions, has_preempted, measure_failover, omit_fail_back
-from .worst_moment import inject_at_worst_moment
 
 pytestmark = pytest.mark.rmq_requires("quorum")
 

@@ -2,20 +2,19 @@
 
 import pytest
 
+from pytest_rmqha.probes.balancers.reaction import SERVED_WITHIN, await_reaction
+from pytest_rmqha.probes.vip.takeover import await_preemption
+from pytest_rmqha.probes.waits import note_cut_short
 from pytest_rmqha.testing import (
     Stage,
     Symptom,
     Workload,
     brokers_unreachable,
     clock,
+    makes_progress,
     scenario,
     seconds,
 )
-from pytest_rmqha.testing.checks import makes_progress
-
-from ..shared.waits import note_cut_short
-from .failover import await_preemption
-from .reaction import SERVED_WITHIN, await_reaction
 
 pytestmark = pytest.mark.rmq_requires("quorum")
 

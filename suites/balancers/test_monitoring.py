@@ -8,6 +8,9 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
+from pytest_rmqha.probes.balancers.balancer_logs import Notice, SessionLogCheck
+from pytest_rmqha.probes.ports.logins import IN_A_ROW, KEPT_OUT, LOGIN_NOT_TESTED, Login
+from pytest_rmqha.probes.ports.port_gaps import require_no_gap
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
@@ -36,9 +39,6 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.run import deselect
 
-from ..shared.logins import IN_A_ROW, KEPT_OUT, LOGIN_NOT_TESTED, Login
-from ..shared.port_gaps import require_no_gap
-from .balancer_logs import Notice, SessionLogCheck
 from .monitoring import (
     BACK,
     BEFORE,

@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from pytest_rmqha.probes.waits import count_confirmed, time_match
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     NOT_TESTED,
@@ -39,7 +40,6 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.stack import await_healthy
 
-from ..shared.waits import count_confirmed, time_match
 from .reload import Reload, reload_haproxy, require_reload
 
 pytestmark = [

@@ -2,10 +2,9 @@
 
 import pytest
 
+from pytest_rmqha.campaign.runner import create_episodes, list_campaign_numbers, replay_schedule, run_campaign
 from pytest_rmqha.testing import scenario
 from pytest_rmqha.testing.run import Run
-
-from .episodes import create_episodes, list_campaign_numbers, replay_schedule, run_campaign
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

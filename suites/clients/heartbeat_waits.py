@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.vip.takeover import await_preemption, await_takeover
 from pytest_rmqha.testing import (
     History,
     NoVerdict,
@@ -16,8 +17,6 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.checks import OrdinaryRecord, Precision, WaitLength, measure_delay, measure_outage
 from pytest_rmqha.testing.stack import PUBLISHER
-
-from ..balancers.failover import await_preemption, await_takeover
 
 RECONNECT = 3.0
 """Seconds for a client to connect again and receive a message. The gate's bound includes them as it measured them."""

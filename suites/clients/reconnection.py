@@ -14,6 +14,8 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.events import find_injection_time
+from pytest_rmqha.probes.waits import poll_for_last_answer
 from pytest_rmqha.testing import (
     Budget,
     ClientEventKind,
@@ -34,9 +36,6 @@ from pytest_rmqha.testing import (
     seconds,
 )
 from pytest_rmqha.testing.stack import SHORT_HEARTBEAT
-
-from ..shared.events import find_injection_time
-from ..shared.waits import poll_for_last_answer
 
 LIST_HOST = "brokers.rmqha"
 SINGLE_HOST = "broker.rmqha"

@@ -6,6 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
+from pytest_rmqha.probes.clients.default_publisher import DefaultPublisherResult
+from pytest_rmqha.probes.events import find_injection_time
+from pytest_rmqha.probes.vip.takeover import find_successor
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
@@ -33,10 +36,7 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-from ..balancers.failover import find_successor
 from ..node_failure.leader_killed import kill_leader_node
-from ..shared.events import find_injection_time
-from .default_publisher import DefaultPublisherResult
 from .heartbeat_waits import check_bounds, move_vip_and_await_heartbeats
 from .reconnection import await_more_subscriptions, await_stable_subscriptions, kill_broker_of_clients
 from .unsafe_clients import BACKLOG, PERSISTENT_MESSAGES, SENT_WHILE_FROZEN, is_not_found, kill_broker_of_unsafe_clients

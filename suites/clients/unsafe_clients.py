@@ -14,6 +14,7 @@ import dataclasses
 import re
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.waits import await_counter, read_counter
 from pytest_rmqha.testing import (
     Cluster,
     History,
@@ -28,8 +29,6 @@ from pytest_rmqha.testing import (
     seconds,
 )
 from pytest_rmqha.testing.stack import Bitmap
-
-from ..shared.waits import await_counter, read_counter
 
 UNBOUND_EXCHANGE = "my-new-exchange"
 UNDECLARED_QUEUE = "my-new-queue"

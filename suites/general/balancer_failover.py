@@ -14,14 +14,31 @@ are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is n
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial
 from typing import NamedTuple
 
+from pytest_rmqha.probes.balancers.slow_timers import await_successor
+from pytest_rmqha.probes.events import find_last_injection
+from pytest_rmqha.probes.ports.amqp_ports import AmqpPort, probe_port
+from pytest_rmqha.probes.ports.logins import KEPT_OUT, is_kept_out
+from pytest_rmqha.probes.vip.takeover import (
+    LONGEST_WATCH,
+    SHORTEST_WATCH,
+    _read_preemption_window,
+    await_fail_back,
+)
+from pytest_rmqha.probes.vip.vip_members import (
+    find_amqp_port,
+    find_instances,
+    is_preempted,
+    list_members,
+    list_unwatched_vips,
+)
+from pytest_rmqha.probes.vip.worst_moment import inject_at_worst_moment
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,
@@ -40,39 +57,20 @@ from pytest_rmqha.testing import (
     Workload,
     clock,
     experiment,
+    find_last_event,
+    makes_progress,
     matches_in_time,
     require_testable,
     seconds,
     watch_for,
 )
-from pytest_rmqha.testing.checks import find_last_event, find_slow_balancer, interruptions, makes_progress, stretches
-from pytest_rmqha.testing.files import read
+from pytest_rmqha.testing.checks import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.testing.stack import find_obstacle, read_recent_log, select_lines
 from pytest_rmqha.testing.stack import vip as vip_faults
 
-from ..balancers.slow_timers import await_successor
-from ..balancers.vip_members import find_amqp_port, find_instances, is_preempted, list_members, list_unwatched_vips
-from ..balancers.worst_moment import inject_at_worst_moment
-from ..shared.amqp_ports import AmqpPort, probe_port
-from ..shared.events import find_last_injection
-from ..shared.logins import KEPT_OUT, is_kept_out
-
 TAKEN_WITHIN = seconds(10)
 BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage
-SHORTEST_WATCH = 12.0  # seconds for three 2 s advertisements, the skew time and a script's first results
-LONGEST_WATCH = 90.0
 AT_REST_AFTER = 6.0  # seconds without a further move, which is longer than an election with the usual timers
-# Seconds added to the time that keepalived's timers need for an election.
-SLACK = 5.0
-
-# Matches "advert_int 0.5" and "interval 2", but not "garp_interval 2".
-TIMER = re.compile(
-    r"(?<![\w-])(?:vrrp_)?(startup_delay|preempt_delay|down_timer_adverts|advert_int|interval|rise)"
-    r"\s+(\d+(?:\.\d+)?)(?![\w.])"
-)
-TIMER_DEFAULTS = {"down_timer_adverts": 3.0, "advert_int": 1.0, "interval": 1.0, "rise": 1.0}
-# Matches both of keepalived's forms: "# text" and "! text".
-COMMENT = re.compile(r"(?:^|\s)[#!].*")
 
 
 class TakeoverCause(StrEnum):
@@ -377,25 +375,6 @@ def _await_takeover(stage: Stage, vip: Vip, how: TakeoverCause, failed: Balancer
     )
 
 
-def await_fail_back(stage: Stage, vip: Vip) -> bool:
-    """Let a healthy peer take the VIP from its holder, if their priorities say so. Return whether they do.
-
-    A copy skips the ``preempt_delay``, which only the watch after the first kill has to observe.
-    """
-
-    def is_due() -> bool:
-        return any(is_preempted(stage, vip, holder) for holder in vip.holders())
-
-    if not is_due():
-        return False
-    what = "the preferred balancer to take the VIP back"
-    within = seconds(min(_read_preemption_window(stage), LONGEST_WATCH))
-    with stage.timeline.waiting(what):
-        vip.skip_preemption_delay()
-        matches_in_time(is_due, lambda due: not due, what=what, within=within, ignore=(ToolFailed,))
-    return True
-
-
 def _watch_return(stage: Stage, takeover: Takeover, window: float) -> tuple[HolderChanges, float]:
     """Watch the VIP after the failed balancer has returned. Return the result, and the seconds that it stands for."""
     if takeover.taken_after is None:
@@ -453,24 +432,3 @@ def _await_end_of_watch(stage: Stage, window: float, count_changes: Callable[[],
         if not matches_in_time(has_ended, bool, what=what, within=seconds(window), every=0.5):
             raise NoVerdict("the wait for a possible preemption timed out")
     return min(window, round(clock.now() - began))
-
-
-def _read_preemption_window(stage: Stage) -> float:
-    """Return the preemption window over all balancers' configurations, with includes and ``@host`` lines."""
-    lines = []
-    for balancer in stage.balancers:
-        configuration = read(stage.stack.config_files[balancer.service])
-        lines += [line.text for line in configuration.lines]
-    return preemption_window(lines)
-
-
-def preemption_window(lines: Iterable[str]) -> float:
-    """Return the seconds after a restart within which preemption begins, using the longest value of each timer."""
-    timers = dict(TIMER_DEFAULTS)
-    for line in lines:
-        for key, value in TIMER.findall(COMMENT.sub("", line)):
-            timers[key] = max(float(value), timers.get(key, 0.0))
-    delays = timers.get("startup_delay", 0.0) + timers.get("preempt_delay", 0.0)
-    advertisements = timers["down_timer_adverts"] + 1  # the skew time is less than one more
-    election = advertisements * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK
-    return delays + max(election, SHORTEST_WATCH)

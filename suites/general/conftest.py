@@ -7,6 +7,9 @@ from contextlib import suppress
 
 import pytest
 
+from pytest_rmqha.probes.clients.idle_connections import RUNNING_CLIENTS, IdleClients, connect_idle_clients
+from pytest_rmqha.probes.definitions.declared_resources import DeclaredResources, inspect_resources
+from pytest_rmqha.probes.queues.queue_checks import QueueChecks
 from pytest_rmqha.testing import (
     ASSUMPTION,
     HarnessError,
@@ -15,10 +18,6 @@ from pytest_rmqha.testing import (
     require,
 )
 from pytest_rmqha.testing.run import Run
-
-from ..shared.queue_checks import QueueChecks
-from .idle_connections import RUNNING_CLIENTS, IdleClients, connect_idle_clients
-from .queues.declared_resources import DeclaredResources, inspect_resources
 
 
 @pytest.fixture(scope="session")

@@ -15,6 +15,10 @@ from http import HTTPStatus
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
+from pytest_rmqha.probes.ports.amqp_ports import list_listeners
+from pytest_rmqha.probes.ports.certificates import TlsPort, read_tls_ports
+from pytest_rmqha.probes.ports.port_gaps import find_management_gaps, find_page_gaps, list_omitted_access_rules
+from pytest_rmqha.probes.vip.vip_members import list_untried_standbys
 from pytest_rmqha.testing import (
     Balancer,
     Location,
@@ -40,11 +44,6 @@ from pytest_rmqha.testing.files import (
 )
 from pytest_rmqha.testing.queues import Queue, is_judged, note_unjudged, user_queues
 from pytest_rmqha.testing.stack import ClientWire
-
-from ..balancers.vip_members import list_untried_standbys
-from ..shared.amqp_ports import list_listeners
-from ..shared.port_gaps import find_management_gaps, find_page_gaps, list_omitted_access_rules
-from .ports.certificates import TlsPort, read_tls_ports
 
 CONNECTIONS = 12
 BUSIEST_SHARE = 67  # per cent of the connections that one broker may receive

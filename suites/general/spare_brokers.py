@@ -9,9 +9,8 @@ from __future__ import annotations
 from contextlib import ExitStack
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.ports.amqp_ports import await_health_checks
 from pytest_rmqha.testing import BROKER_KILL, Node, Stage, Symptom, experiment, ports_closed, require, seconds
-
-from ..shared.amqp_ports import await_health_checks
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,10 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
+from pytest_rmqha.probes.clients.client_limits import check_agreed_connections, list_headroom_risks
 from pytest_rmqha.testing import judge, scenario
 from pytest_rmqha.testing.run import Run
-
-from .client_limits import check_agreed_connections, list_headroom_risks
 
 
 @scenario(

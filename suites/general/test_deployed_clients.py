@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.probes.deployed.keys import publish_deployed_keys
+from pytest_rmqha.probes.deployed.rights import try_deployed_rights
 from pytest_rmqha.testing import judge, scenario
 from pytest_rmqha.testing.run import Run, add_losses, deselect
-
-from .deployed.keys import publish_deployed_keys
-from .deployed.rights import try_deployed_rights
 
 pytestmark = pytest.mark.rmq_requires("deployed")
 

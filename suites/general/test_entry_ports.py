@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.probes.ports.amqp_ports import check_ports
+from pytest_rmqha.probes.ports.port_gaps import require_no_gap
+from pytest_rmqha.probes.ports.port_survey import check_survey, list_coverage, list_limits
 from pytest_rmqha.testing import (
     NOT_TESTED,
     TESTED,
@@ -14,10 +17,7 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.run import deselect
 
-from ..shared.amqp_ports import check_ports
-from ..shared.port_gaps import require_no_gap
-from .ports.entry_ports import try_ports_without_each_broker
-from .ports.port_survey import check_survey, list_coverage, list_limits
+from .entry_ports import try_ports_without_each_broker
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 

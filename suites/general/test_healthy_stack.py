@@ -11,6 +11,21 @@ from datetime import UTC, datetime
 
 import pytest
 
+from pytest_rmqha.probes.definitions.alternate_exchanges import check_alternates
+from pytest_rmqha.probes.definitions.declared_resources import judge_resources
+from pytest_rmqha.probes.definitions.full_queues import fill_bounded_queues, list_fill_coverage
+from pytest_rmqha.probes.definitions.queue_warnings import read_warnings
+from pytest_rmqha.probes.definitions.routes import (
+    check_exchange_types,
+    check_routes,
+    count_routes,
+    find_missing_types,
+    publish_on_routes,
+)
+from pytest_rmqha.probes.definitions.shovels import follow_shovels
+from pytest_rmqha.probes.ports.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
+from pytest_rmqha.probes.ports.port_gaps import require_no_gap, require_no_omitted_rule
+from pytest_rmqha.probes.queues.queue_checks import list_dropping_queues, require_judged
 from pytest_rmqha.testing import (
     BROKER_KILL,
     KNOWN_RISK,
@@ -34,8 +49,6 @@ from pytest_rmqha.testing import (
 from pytest_rmqha.testing.queues import read_inventory, user_queues
 from pytest_rmqha.testing.run import Run, deselect
 
-from ..shared.port_gaps import require_no_gap, require_no_omitted_rule
-from ..shared.queue_checks import list_dropping_queues, require_judged
 from .healthy_stack import (
     BUSIEST_SHARE,
     CONNECTIONS,
@@ -44,13 +57,6 @@ from .healthy_stack import (
     inspect_healthy_stack,
     is_probed_as_guest,
 )
-from .ports.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
-from .queues.alternate_exchanges import check_alternates
-from .queues.declared_resources import judge_resources
-from .queues.full_queues import fill_bounded_queues, list_fill_coverage
-from .queues.queue_warnings import read_warnings
-from .queues.routes import check_exchange_types, check_routes, count_routes, find_missing_types, publish_on_routes
-from .queues.shovels import follow_shovels
 from .spare_brokers import SpareBrokers, try_spare_brokers
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")

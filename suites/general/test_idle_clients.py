@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.probes.clients.idle_connections import IDLE_FOR
 from pytest_rmqha.testing import (
     SILENT_CLIENT,
     Symptom,
@@ -11,8 +12,6 @@ from pytest_rmqha.testing import (
     judge,
     scenario,
 )
-
-from .idle_connections import IDLE_FOR
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 

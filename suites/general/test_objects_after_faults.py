@@ -6,14 +6,13 @@ from collections.abc import Sequence
 
 import pytest
 
+from pytest_rmqha.probes.definitions.declared_resources import judge_resources
 from pytest_rmqha.testing import (
     Event,
     EventKind,
     require,
     scenario,
 )
-
-from .queues.declared_resources import judge_resources
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 

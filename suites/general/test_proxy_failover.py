@@ -8,6 +8,8 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.probes.redundancy import diagnose_single_proxy
+from pytest_rmqha.probes.vip.takeover import LONGEST_WATCH
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     PROXY_CHECKS,
@@ -40,8 +42,7 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-from .balancer_failover import LONGEST_WATCH, Takeover, TakeoverCause, fail_over_each_balancer, name_turn
-from .redundancy import diagnose_single_proxy
+from .balancer_failover import Takeover, TakeoverCause, fail_over_each_balancer, name_turn
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 

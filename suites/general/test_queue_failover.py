@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.probes.queues.leader_loss import Round
+from pytest_rmqha.probes.queues.queue_checks import QueueChecks, require_judged
 from pytest_rmqha.testing import (
     BROKER_KILL,
     STALL_SYMPTOMS,
@@ -27,15 +29,7 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-from ..shared.queue_checks import QueueChecks, require_judged
-from .queues.queue_leader_killed import (
-    CROWD,
-    CROWD_WITHIN,
-    SERVED_WITHIN,
-    LeaderKills,
-    Round,
-    kill_leaders_of_user_queues,
-)
+from .queue_leader_killed import CROWD, CROWD_WITHIN, SERVED_WITHIN, LeaderKills, kill_leaders_of_user_queues
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 

@@ -6,10 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
+from pytest_rmqha.probes.redundancy import judge_brokers, judge_defects, judge_pods
 from pytest_rmqha.testing import scenario
 from pytest_rmqha.testing.run import Run
-
-from .redundancy import judge_brokers, judge_defects, judge_pods
 
 
 @scenario(

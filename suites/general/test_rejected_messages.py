@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.probes.definitions.dead_letters import check_dead_letters, follow_dead_letters
 from pytest_rmqha.testing import judge, scenario
 from pytest_rmqha.testing.run import Run, deselect
-
-from .queues.dead_letters import check_dead_letters, follow_dead_letters
 
 NOTHING_TO_REJECT = "requires a queue whose dead letters can be followed to another"
 

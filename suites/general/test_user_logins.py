@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.probes.definitions.entry_logins import check_logins, find_other_users, list_logins, try_logins
 from pytest_rmqha.testing import NOT_TESTED, Note, judge, require_testable, scenario
 from pytest_rmqha.testing.run import deselect
-
-from .users.entry_logins import check_logins, find_other_users, list_logins, try_logins
 
 
 @scenario(

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pytest_rmqha.rollout.applying import STEP_FAULTS, put_standby_first
 from pytest_rmqha.rollout.comparison import StateComparison, compare_states
 from pytest_rmqha.rollout.control import get_change, get_rollout
+from pytest_rmqha.rollout.rollout_pass import Pass, roll_back, roll_out
 from pytest_rmqha.rollout.state_differences import find_temporary
 from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, plan_steps
 from pytest_rmqha.rollout.traffic import (
@@ -34,8 +35,6 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
 )
-
-from .rollout_pass import Pass, roll_back, roll_out
 
 
 @dataclass(frozen=True)

@@ -9,6 +9,7 @@ import pytest
 from pytest_rmqha.results.runbook import RETIRED_REMAINS, RunbookStep
 from pytest_rmqha.rollout.applying import StepResult
 from pytest_rmqha.rollout.comparison import StateComparison
+from pytest_rmqha.rollout.rollout_pass import Pass, check_healthy, check_step
 from pytest_rmqha.rollout.state_differences import StateDifference
 from pytest_rmqha.rollout.step_checks import (
     PROBLEMS_SHOWN,
@@ -33,7 +34,6 @@ from pytest_rmqha.testing import (
 from pytest_rmqha.testing.run import add_runbook
 
 from .rollout import RolloutAndRollback
-from .rollout_pass import Pass, check_healthy, check_step
 
 BY_HAND = "An import neither deletes anything nor alters an existing queue or exchange, so this needs a step by hand"
 

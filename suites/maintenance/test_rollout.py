@@ -6,6 +6,7 @@ Each step is *held* for a while, so that a timer in the new files can expire bef
 
 import pytest
 
+from pytest_rmqha.rollout.rollout_pass import check_healthy
 from pytest_rmqha.rollout.step_checks import check_backlogs
 from pytest_rmqha.testing import (
     INTEGRITY_CHECKERS,
@@ -27,7 +28,6 @@ from .rollout_checks import (
     list_short_holds,
     record_runbook,
 )
-from .rollout_pass import check_healthy
 
 pytestmark = [
     pytest.mark.rmq_requires("rollout", "majority", "all_disc"),

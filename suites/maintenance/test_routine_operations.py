@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
+from pytest_rmqha.probes.queues.rebalance import await_spread, is_spread
 from pytest_rmqha.testing import (
     BROKER_KILL,
     PortState,
@@ -23,8 +24,6 @@ from pytest_rmqha.testing import (
     stopped,
 )
 from pytest_rmqha.testing.stack import await_healthy, await_quorum_without
-
-from .rebalance import await_spread, is_spread
 
 pytestmark = [
     pytest.mark.rmq_requires("majority", "quorum"),

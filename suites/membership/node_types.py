@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from pytest_rmqha.probes.brokers.start_alone import FailedBoot, start_stopped_nodes, start_timed, watch_failing_boot
+from pytest_rmqha.probes.waits import read_counter
 from pytest_rmqha.testing import (
     Cluster,
     History,
@@ -22,9 +24,6 @@ from pytest_rmqha.testing import (
     stopped_whole,
     type_changed,
 )
-
-from ..restart.start_alone import FailedBoot, start_stopped_nodes, start_timed, watch_failing_boot
-from ..shared.waits import read_counter
 
 # The node types, as RabbitMQ names them.
 DISC = "disc"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.waits import poll_for_last_answer
 from pytest_rmqha.testing import (
     Cluster,
     CommandResult,
@@ -21,8 +22,6 @@ from pytest_rmqha.testing import (
     seconds,
 )
 from pytest_rmqha.testing.stack import COOKIE
-
-from ..shared.waits import poll_for_last_answer
 
 # What a broker logs about a cookie file that others can read, and about one that it cannot read itself.
 TOO_OPEN = "accessible by owner only"

@@ -5,6 +5,22 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.probes.brokers.empty_disk import (
+    BACKLOG,
+    BACKLOG_SIZE,
+    MESSAGES_PER_CLIENT,
+    NEW_CLIENT_PREFIX,
+    NEW_CLIENTS,
+    Arrival,
+    SecondCluster,
+    await_arrival,
+    await_replicas,
+    choose_victim,
+    count_replicas,
+    probe_second_cluster,
+    publish_as_new_clients,
+    returned_empty,
+)
 from pytest_rmqha.testing import (
     CONDITION,
     TESTED,
@@ -21,23 +37,6 @@ from pytest_rmqha.testing import (
     judge,
     require_confirmed,
     scenario,
-)
-
-from .empty_disk import (
-    BACKLOG,
-    BACKLOG_SIZE,
-    MESSAGES_PER_CLIENT,
-    NEW_CLIENT_PREFIX,
-    NEW_CLIENTS,
-    Arrival,
-    SecondCluster,
-    await_arrival,
-    await_replicas,
-    choose_victim,
-    count_replicas,
-    probe_second_cluster,
-    publish_as_new_clients,
-    returned_empty,
 )
 
 OUTCOMES = {

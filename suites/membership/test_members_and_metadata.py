@@ -7,6 +7,12 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.probes.brokers.exports import find_missing_names
+from pytest_rmqha.probes.brokers.start_alone import await_clustered, watch_excluded
+from pytest_rmqha.probes.events import find_last_injection
+from pytest_rmqha.probes.ports.logins import LOGIN_NOT_TESTED
+from pytest_rmqha.probes.ports.port_gaps import require_no_gap
+from pytest_rmqha.probes.waits import await_counter, count_delivered, read_counter
 from pytest_rmqha.testing import (
     BROKER_KILL,
     FAULT_ELSEWHERE,
@@ -54,13 +60,7 @@ from pytest_rmqha.testing import (
 )
 
 from ..node_failure.leader_killed import kill_leader_node
-from ..restart.start_alone import await_clustered, watch_excluded
 from ..restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
-from ..shared.definitions import find_missing_names
-from ..shared.events import find_last_injection
-from ..shared.logins import LOGIN_NOT_TESTED
-from ..shared.port_gaps import require_no_gap
-from ..shared.waits import await_counter, count_delivered, read_counter
 from .refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")

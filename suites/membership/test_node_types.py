@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 import pytest
 
+from pytest_rmqha.probes.brokers.exports import NamesByKind, declare_everything, find_missing_names, read_exports
 from pytest_rmqha.testing import (
     BROKER_KILL,
     CommandResult,
@@ -36,7 +37,6 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-from ..shared.definitions import NamesByKind, declare_everything, find_missing_names, read_exports
 from .node_types import (
     DISC,
     EARLY_QUEUE,

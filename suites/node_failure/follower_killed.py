@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.queues.failover import await_replicas
+from pytest_rmqha.probes.waits import await_connected
 from pytest_rmqha.testing import (
     Cluster,
     History,
@@ -19,9 +21,6 @@ from pytest_rmqha.testing import (
     killed,
     seconds,
 )
-
-from ..shared.waits import await_connected
-from .failover import await_replicas
 
 MESSAGES = 3000
 

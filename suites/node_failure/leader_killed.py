@@ -12,6 +12,21 @@ import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.balancers.detection import (
+    find_misrouted,
+    find_slowest_detections,
+    list_messaging_servers,
+    list_non_amqp_servers,
+    omit_misrouted,
+)
+from pytest_rmqha.probes.balancers.reaction import await_lasting_service
+from pytest_rmqha.probes.balancers.slow_timers import await_late_detection
+from pytest_rmqha.probes.brokers.exports import NamesByKind, declare_everything, read_exports
+from pytest_rmqha.probes.clients import default_publisher
+from pytest_rmqha.probes.events import find_injection_time, list_down_events
+from pytest_rmqha.probes.queues import unreplicated_queues
+from pytest_rmqha.probes.queues.failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
+from pytest_rmqha.probes.waits import await_counter
 from pytest_rmqha.testing import (
     ClientEventKind,
     Cluster,
@@ -31,32 +46,18 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
     find_clients,
+    find_last_event,
     find_stream,
     killed,
+    list_events,
+    makes_progress,
     matches_in_time,
     poll_until,
     seconds,
     with_grace,
 )
-from pytest_rmqha.testing.checks import find_last_event, list_events, makes_progress
 from pytest_rmqha.testing.queues import BURST
 from pytest_rmqha.testing.stack import TIMEOUTS, Companion
-
-from ..balancers.detection import (
-    find_misrouted,
-    find_slowest_detections,
-    list_messaging_servers,
-    list_non_amqp_servers,
-    omit_misrouted,
-)
-from ..balancers.reaction import await_lasting_service
-from ..balancers.slow_timers import await_late_detection
-from ..clients import default_publisher
-from ..shared import unreplicated_queues
-from ..shared.definitions import NamesByKind, declare_everything, read_exports
-from ..shared.events import find_injection_time, list_down_events
-from ..shared.waits import await_counter
-from .failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
 
 RATE = 20
 """Messages per second to each of three queues. At the usual rate, they and a lead's load starve two cores."""

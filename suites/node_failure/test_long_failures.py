@@ -5,6 +5,8 @@ import math
 
 import pytest
 
+from pytest_rmqha.probes.brokers.rejoin import time_rejoin
+from pytest_rmqha.probes.waits import note_held
 from pytest_rmqha.testing import (
     COLD_START,
     REJOIN,
@@ -35,8 +37,6 @@ from pytest_rmqha.testing import (
 )
 
 from ..partitions.cuts import detection_budget, recovery_budget
-from ..shared.waits import note_held
-from .rejoin import time_rejoin
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 

@@ -8,6 +8,13 @@ from collections.abc import Sequence
 
 import pytest
 
+from pytest_rmqha.probes.balancers.detection import check_misrouted, omit_misrouted
+from pytest_rmqha.probes.balancers.reaction import await_lasting_service
+from pytest_rmqha.probes.events import find_injection_time, require_graceful_stops
+from pytest_rmqha.probes.queues import unreplicated_queues as plain
+from pytest_rmqha.probes.queues.failover import await_failover, check_new_leaders
+from pytest_rmqha.probes.queues.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
+from pytest_rmqha.probes.waits import await_counter, read_counter
 from pytest_rmqha.testing import (
     BROKER_KILL,
     ClientEventKind,
@@ -48,13 +55,6 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-from ..balancers.detection import check_misrouted, omit_misrouted
-from ..balancers.reaction import await_lasting_service
-from ..shared import unreplicated_queues as plain
-from ..shared.events import find_injection_time, require_graceful_stops
-from ..shared.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
-from ..shared.waits import await_counter, read_counter
-from .failover import await_failover, check_new_leaders
 from .follower_killed import MESSAGES, a_followers_node_is_killed
 from .leader_killed import PLAIN_PERSISTENT, kill_leader_node
 from .unacknowledged_messages import (

@@ -13,6 +13,9 @@ import dataclasses
 from collections import Counter
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.queues.failover import Failover, await_failover
+from pytest_rmqha.probes.queues.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
+from pytest_rmqha.probes.waits import await_connected, await_delivered, count_delivered, read_counter
 from pytest_rmqha.testing import (
     ClientEventKind,
     Cluster,
@@ -34,10 +37,6 @@ from pytest_rmqha.testing import (
     seconds,
 )
 from pytest_rmqha.testing.checks import QUORUM_MEMBERS, add_cost, describe_consumer_timeout_cost
-
-from ..shared.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
-from ..shared.waits import await_connected, await_delivered, count_delivered, read_counter
-from .failover import Failover, await_failover
 
 HALF_ACKED_QUEUE = "ha.halved"  # a queue of which the first half is acknowledged before the kill
 HALF = 100  # the messages in each half

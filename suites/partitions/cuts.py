@@ -7,6 +7,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import cache
 
+from pytest_rmqha.probes.balancers.reaction import await_new_client, await_reaction
+from pytest_rmqha.probes.brokers.split import SplitRepair, publish_on_each_side
+from pytest_rmqha.probes.events import find_injection_time
+from pytest_rmqha.probes.queues.user_backlog import UserBacklog, UserTraffic
+from pytest_rmqha.probes.waits import note_cut_short, note_early_end, time_match
 from pytest_rmqha.testing import (
     Budget,
     Cluster,
@@ -20,20 +25,16 @@ from pytest_rmqha.testing import (
     dialling,
     experiment,
     isolated,
+    makes_progress,
     matches_in_time,
     require,
     seconds,
     with_grace,
 )
-from pytest_rmqha.testing.checks import LATEST, PartitionOutcome, expect_partial_partition, makes_progress
+from pytest_rmqha.testing.checks import LATEST, PartitionOutcome, expect_partial_partition
 from pytest_rmqha.testing.stack import EarlyEnd, explain_no_pause, has_noticed_isolation, read_partition_strategy
 
-from ..balancers.reaction import await_new_client, await_reaction
-from ..shared.events import find_injection_time
-from ..shared.user_backlog import UserBacklog, UserTraffic
-from ..shared.waits import note_cut_short, note_early_end, time_match
 from .new_channel import inject_with_new_channel
-from .split import SplitRepair, publish_on_each_side
 
 PAUSED_WITHIN = seconds(30)  # the time allowed for a pause after a clean cut, which needs no timeout to be detected
 MARGIN = 20.0

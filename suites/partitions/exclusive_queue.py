@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.events import find_injection_time
+from pytest_rmqha.probes.waits import await_connected, await_delivered, count_delivered
 from pytest_rmqha.testing import (
     CONDITION,
     Node,
@@ -20,9 +22,6 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.checks import EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS, SILENTLY_DELETED_QUEUE
 from pytest_rmqha.testing.stack import DISCONNECTS, NODE_NAME, has_noticed_isolation
-
-from ..shared.events import find_injection_time
-from ..shared.waits import await_connected, await_delivered, count_delivered
 
 QUEUE = "exclusive"
 OWNER = "owner"

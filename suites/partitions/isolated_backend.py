@@ -16,6 +16,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from pytest_rmqha.probes.balancers.reaction import await_reaction
+from pytest_rmqha.probes.balancers.slow_timers import await_late_detection
+from pytest_rmqha.probes.events import find_injection_time, list_down_events
+from pytest_rmqha.probes.queues.user_backlog import UserBacklog, UserTraffic
 from pytest_rmqha.testing import (
     Balancer,
     BudgetSpent,
@@ -36,10 +40,6 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.stack import Counters
 
-from ..balancers.reaction import await_reaction
-from ..balancers.slow_timers import await_late_detection
-from ..shared.events import find_injection_time, list_down_events
-from ..shared.user_backlog import UserBacklog, UserTraffic
 from .new_channel import inject_with_new_channel
 
 Role = Literal["leader", "follower"]

@@ -12,6 +12,11 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.probes.balancers.detection import omit_misrouted
+from pytest_rmqha.probes.balancers.reaction import await_lasting_service
+from pytest_rmqha.probes.brokers.split import SplitRepair, check_no_repair
+from pytest_rmqha.probes.events import find_injection_time
+from pytest_rmqha.probes.waits import await_counter
 from pytest_rmqha.testing import (
     BROKER_KILL,
     ISOLATED_BROKER,
@@ -43,6 +48,7 @@ from pytest_rmqha.testing import (
     clock,
     count_lost,
     diagnose_all,
+    find_last_event,
     find_stream,
     format_count,
     format_groups,
@@ -61,12 +67,7 @@ from pytest_rmqha.testing import (
     slowed,
     verify,
 )
-from pytest_rmqha.testing.checks import find_last_event
 
-from ..balancers.detection import omit_misrouted
-from ..balancers.reaction import await_lasting_service
-from ..shared.events import find_injection_time
-from ..shared.waits import await_counter
 from .cuts import (
     PAUSED_WITHIN,
     Isolation,
@@ -86,7 +87,6 @@ from .cuts import (
 )
 from .exclusive_queue import isolate_exclusive_queue
 from .isolated_backend import NEWCOMERS, IsolatedBackend, isolate_backend, isolate_metadata_leader_silently
-from .split import SplitRepair, check_no_repair
 
 pytestmark = pytest.mark.rmq_requires("majority", "links")
 

@@ -6,6 +6,7 @@ import dataclasses
 
 import pytest
 
+from pytest_rmqha.probes.waits import await_counter
 from pytest_rmqha.testing import (
     Cluster,
     Fault,
@@ -27,8 +28,6 @@ from pytest_rmqha.testing import (
     scenario,
     seconds,
 )
-
-from ..shared.waits import await_counter
 
 pytestmark = [
     pytest.mark.rmq_requires("three_nodes", "mirrors", "links"),

@@ -6,6 +6,11 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.probes.queues.failover import await_replicas
+from pytest_rmqha.probes.queues.published_bugs import advise_upgrade
+from pytest_rmqha.probes.queues.stalled_leader import explaining_stalled_leader
+from pytest_rmqha.probes.queues.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
+from pytest_rmqha.probes.waits import await_connected, count_delivered
 from pytest_rmqha.testing import (
     BROKER_KILL,
     BudgetSpent,
@@ -41,12 +46,7 @@ from pytest_rmqha.testing import (
 )
 
 from ..node_failure import unacknowledged_messages as unsettled
-from ..node_failure.failover import await_replicas
 from ..node_failure.leader_killed import kill_leader_node
-from ..shared.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
-from ..shared.waits import await_connected, count_delivered
-from .published_bugs import advise_upgrade
-from .stalled_leader import explaining_stalled_leader
 
 pytestmark = pytest.mark.rmq_requires("majority")
 

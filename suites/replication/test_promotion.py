@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 import pytest
 
+from pytest_rmqha.probes.queues.unreplicated_queues import ACCEPTED, describe_failure, is_out_of_reach
 from pytest_rmqha.testing import (
     Cluster,
     Count,
@@ -38,8 +39,6 @@ from pytest_rmqha.testing import (
     seconds,
     stopped,
 )
-
-from ..shared.unreplicated_queues import ACCEPTED, describe_failure, is_out_of_reach
 
 pytestmark = [
     pytest.mark.rmq_requires("two_nodes", "mirrors"),

@@ -5,6 +5,9 @@ import re
 
 import pytest
 
+from pytest_rmqha.probes.clients import storm
+from pytest_rmqha.probes.vip.vip_moves import takeover_time
+from pytest_rmqha.probes.waits import count_confirmed, time_match
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     COLD_START,
@@ -27,10 +30,6 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 from pytest_rmqha.testing.run import Run
-
-from ..balancers.failover import takeover_time
-from ..shared.waits import count_confirmed, time_match
-from . import storm
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 

@@ -5,6 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from pytest_rmqha.probes.balancers.alarm_checks import await_reaction, list_alarm_checks
+from pytest_rmqha.probes.waits import await_counter, await_stable, count_confirms, note_held
 from pytest_rmqha.testing import (
     BROKER_KILL,
     MEMORY_ALARM,
@@ -39,9 +41,6 @@ from pytest_rmqha.testing import (
     seconds,
     verify,
 )
-
-from ..shared.waits import await_counter, await_stable, count_confirms, note_held
-from .alarm_checks import await_reaction, list_alarm_checks
 
 pytestmark = [
     pytest.mark.rmq_requires("majority", "quorum"),

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.events import seconds_since_heal
+from pytest_rmqha.probes.waits import poll_for_last_answer
 from pytest_rmqha.testing import (
     BrokerApi,
     Cluster,
@@ -30,8 +32,7 @@ from pytest_rmqha.testing import (
     stopped_at_once,
 )
 
-from ..shared.waits import poll_for_last_answer
-from .whole_cluster import PERSISTENT, TRANSIENT, seconds_since_heal
+from .whole_cluster import PERSISTENT, TRANSIENT
 
 DURABLE = "durable"
 NON_DURABLE = "nondurable"

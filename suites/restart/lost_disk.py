@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
+from pytest_rmqha.probes.brokers.start_alone import SoloStart, await_clustered, start_timed, watch_solo_start
 from pytest_rmqha.testing import (
     Cluster,
     Fault,
@@ -22,8 +23,6 @@ from pytest_rmqha.testing import (
     seconds,
     start_in_order,
 )
-
-from .start_alone import SoloStart, await_clustered, start_timed, watch_solo_start
 
 MESSAGES = 100
 MIRRORED = "ha.led.by.the.lost"

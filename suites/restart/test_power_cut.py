@@ -5,6 +5,12 @@ A *target* is a queue to which the load can publish. Targets of one *kind* are d
 
 import pytest
 
+from pytest_rmqha.probes.definitions.declared_resources import inspect_resources, judge_resources
+from pytest_rmqha.probes.power_cuts.diagnosis import diagnose_recovery, diagnose_stall
+from pytest_rmqha.probes.power_cuts.loss import check_loss, describe_loss
+from pytest_rmqha.probes.power_cuts.power_cut import SERVED_WITHIN, PowerCut, cut_power_under_load
+from pytest_rmqha.probes.power_cuts.targets import choose_kinds, declare_synced_queue
+from pytest_rmqha.probes.queues.leader_loss import choose_victim, declare_test_queue
 from pytest_rmqha.testing import (
     COLD_START,
     INTEGRITY_CHECKERS,
@@ -29,12 +35,6 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.queues import to_target, user_queues
 
-from ..general.queues.declared_resources import inspect_resources, judge_resources
-from ..general.queues.queue_leader_killed import choose_victim, declare_test_queue
-from .power_cut import SERVED_WITHIN, PowerCut, cut_power_under_load
-from .power_cut_diagnosis import diagnose_recovery, diagnose_stall
-from .power_cut_loss import check_loss, describe_loss
-from .power_cut_targets import choose_kinds, declare_synced_queue
 from .whole_cluster import CLUSTER_KILL, check_healthy
 
 pytestmark = pytest.mark.rmq_requires("disks", "two_nodes", "all_disc")

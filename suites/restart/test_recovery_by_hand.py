@@ -6,6 +6,20 @@ from typing import NamedTuple
 
 import pytest
 
+from pytest_rmqha.probes.brokers.start_alone import (
+    SoloStart,
+    client_ports,
+    extend_by_watch_time,
+    listening_ports,
+    reports_waiting,
+    start_stopped_nodes,
+    start_timed,
+    watch_failing_boot,
+    watch_solo_start,
+    watch_waiting,
+)
+from pytest_rmqha.probes.events import seconds_since_heal
+from pytest_rmqha.probes.waits import note_held, read_counter
 from pytest_rmqha.testing import (
     BROKER_KILL,
     COLD_START,
@@ -36,28 +50,8 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-from ..shared.waits import note_held, read_counter
 from .lost_disk import MESSAGES, MIRRORED, PLAIN, lose_disk_of_last_stopped_node
-from .start_alone import (
-    SoloStart,
-    client_ports,
-    extend_by_watch_time,
-    listening_ports,
-    reports_waiting,
-    start_stopped_nodes,
-    start_timed,
-    watch_failing_boot,
-    watch_solo_start,
-    watch_waiting,
-)
-from .whole_cluster import (
-    RestartLoad,
-    check_healthy,
-    check_messages_kept,
-    plan_reverse_start,
-    seconds_since_heal,
-    stop_brokers_in_turn,
-)
+from .whole_cluster import RestartLoad, check_healthy, check_messages_kept, plan_reverse_start, stop_brokers_in_turn
 
 pytestmark = [
     pytest.mark.rmq_requires("majority", "quorum", "all_disc"),

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
+from pytest_rmqha.probes.events import require_graceful_stops
 from pytest_rmqha.testing import (
     COLD_START,
     Cluster,
@@ -22,7 +23,6 @@ from pytest_rmqha.testing import (
     stopped,
 )
 
-from ..shared.events import require_graceful_stops
 from .durability import KEPT, Durability, Objects, kept_by, restart_with_both_kinds
 from .whole_cluster import PERSISTENT, TRANSIENT
 

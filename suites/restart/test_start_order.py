@@ -2,6 +2,7 @@
 
 import pytest
 
+from pytest_rmqha.probes.brokers.start_alone import extend_by_watch_time, start_timed
 from pytest_rmqha.testing import (
     COLD_START,
     Symptom,
@@ -18,7 +19,6 @@ from pytest_rmqha.testing import (
 )
 
 from .durability import kept_by, restart_all_nodes_at_once
-from .start_alone import extend_by_watch_time, start_timed
 from .whole_cluster import (
     PERSISTENT,
     TRANSIENT,

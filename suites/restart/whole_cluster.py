@@ -13,6 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 
+from pytest_rmqha.probes.brokers.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
+from pytest_rmqha.probes.events import seconds_since_heal
+from pytest_rmqha.probes.ports.logins import is_kept_out, probe_login
+from pytest_rmqha.probes.ports.port_gaps import find_management_gaps
+from pytest_rmqha.probes.queues.queue_recovery import recovering_queues
+from pytest_rmqha.probes.waits import note_held
 from pytest_rmqha.testing import (
     COLD_START,
     Budgets,
@@ -34,21 +40,15 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     experiment,
+    find_last_event,
     killed_whole,
     skip_diagnosis,
     start_in_order,
     stopped_whole,
 )
-from pytest_rmqha.testing.checks import find_last_event, list_events
 from pytest_rmqha.testing.files import VariableGap
 from pytest_rmqha.testing.queues import LeaderBacklog
 from pytest_rmqha.testing.stack import Companion, read_partition_strategy, releases
-
-from ..shared.logins import is_kept_out, probe_login
-from ..shared.port_gaps import find_management_gaps
-from ..shared.waits import note_held
-from .queue_recovery import recovering_queues
-from .start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
 
 # The numbers of messages that wait in a queue.
 PERSISTENT = 100
@@ -195,12 +195,6 @@ def _measure_recovery(events: Sequence[Event]) -> float:
     """Return the seconds from the end of the last heal until its fault was gone."""
     healed_at = find_last_event(events, EventKind.FAULT_HEALED).ended
     return find_last_event(events, EventKind.FAULT_GONE).at - healed_at
-
-
-def seconds_since_heal(events: Sequence[Event]) -> float:
-    """Return the seconds since the last heal was complete."""
-    healed_at = max(heal.ended for heal in list_events(events, EventKind.FAULT_HEALED))
-    return clock.now() - healed_at
 
 
 def check_healthy(healthy_after: float, budget: Budgets, diagnose: Diagnoser) -> Verdict:

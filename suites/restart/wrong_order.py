@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from pytest_rmqha.probes.brokers.start_alone import PeerWait, start_timed, watch_waiting
+from pytest_rmqha.probes.queues.user_backlog import UserBacklog
+from pytest_rmqha.probes.waits import note_held
 from pytest_rmqha.testing import Cluster, Diagnoser, EventKind, Node, Stage, Symptom, Verdict, check, seconds
 
-from ..shared.user_backlog import UserBacklog
-from ..shared.waits import note_held
-from .start_alone import PeerWait, start_timed, watch_waiting
 from .whole_cluster import RestartLoad
 
 LATE_MESSAGES = 25  # in each of the test's queues

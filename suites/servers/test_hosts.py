@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from pytest_rmqha.probes.server_recovery import allow_for_reconnection, judge_recovery
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
@@ -47,8 +48,6 @@ from pytest_rmqha.testing import (
     seconds,
     watch_for,
 )
-
-from .server_recovery import allow_for_reconnection, judge_recovery
 
 pytestmark = [
     pytest.mark.rmq_requires("servers"),

@@ -26,8 +26,8 @@ from pytest_rmqha.formats.definitions import declared_queues
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.queues import queue, routing
 from pytest_rmqha.model.releases.series import remove_patch
+from pytest_rmqha.probes.deployed.rights import Permissions
 from pytest_rmqha.settings.image_spec import image_specs
-from suites.general.deployed.rights import Permissions
 from tests.contract.broker_model import observation
 from tests.contract.broker_model.cases import generate_settings, generate_vhosts
 from tests.contract.broker_model.comparison import Comparison, list_missing_evidence, read_stack

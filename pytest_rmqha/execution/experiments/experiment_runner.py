@@ -80,7 +80,7 @@ def _observe_failed_lease(name: str, error: BaseException) -> Observed:
         error=error,
         history=None,
         events=(),
-        fault_titles=(),
+        faults=(),
         began=clock.now(),
         ended=clock.now(),
         is_repeatable=is_harness_failure(error),

@@ -15,6 +15,7 @@ from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
 from pytest_rmqha.checkers.availability.ordinary_waits import list_tuned_waits
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.execution.experiments.abnormal_state import describe_abnormal_state
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
@@ -32,8 +33,8 @@ class Observed:
     """The history of the last workload, or None if there was none."""
     events: tuple[Event, ...]
     """The timeline from before the experiment, because the chart needs the initial states."""
-    fault_titles: tuple[str, ...]
-    """The titles of the faults that took effect."""
+    faults: tuple[Fault, ...]
+    """The faults that took effect."""
     began: float
     ended: float
     files: dict[str, Path] = field(default_factory=dict)
@@ -61,7 +62,6 @@ class Observed:
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
         """Capture the stage. ``is_over`` is False if the experiment was aborted before it drained its queues."""
-        fault_titles = tuple(fault.title for fault in stage.chaos.confirmed)
         with contextlib.suppress(HarnessError):  # an unreachable broker gets no lane in the chart
             stage.stack.note_changes(stage.started, stage.cluster.vhost)
         ended = clock.now()
@@ -84,7 +84,7 @@ class Observed:
             error=error,
             history=last,
             events=events,
-            fault_titles=fault_titles,
+            faults=tuple(stage.chaos.confirmed),
             began=stage.started,
             ended=ended,
             earlier=histories[:-1],
@@ -95,6 +95,10 @@ class Observed:
             ordinary=ordinary,
             expected_losses=dict(stage.expected_losses),
         )
+
+    @property
+    def fault_titles(self) -> tuple[str, ...]:
+        return tuple(fault.title for fault in self.faults)
 
     @property
     def histories(self) -> tuple[History, ...]:

@@ -14,7 +14,8 @@ from pytest_rmqha.plugin.lifecycle import new_failures
 from pytest_rmqha.plugin.output.causes import NOTES, attach_causes, list_unrecorded_notes
 from pytest_rmqha.plugin.output.summary import build_summary, format_short_answer, has_plan, has_summary, write_lines
 from pytest_rmqha.plugin.runtest import inapplicable
-from pytest_rmqha.plugin.runtest.recorder import PHASES, build_record, is_unsuccessful, to_error
+from pytest_rmqha.plugin.runtest.error_record import to_error
+from pytest_rmqha.plugin.runtest.recorder import PHASES, build_record, is_unsuccessful
 from pytest_rmqha.plugin.stash import (
     ASSESSMENT,
     INPUTS,

@@ -23,8 +23,9 @@ from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from pytest_rmqha.plugin.markers import MARKS, is_scenario
 from pytest_rmqha.plugin.output import failure_evidence
+from pytest_rmqha.plugin.runtest.error_record import classify
 from pytest_rmqha.plugin.runtest.observations import OBSERVED, ORDINARY_VERDICTS, judge_stated_load, report_observation
-from pytest_rmqha.plugin.runtest.recorder import PHASES, Phases, add_divergence, add_verdicts, classify, save_failures
+from pytest_rmqha.plugin.runtest.recorder import PHASES, Phases, add_divergence, add_verdicts, save_failures
 from pytest_rmqha.plugin.runtest.unfinished import keep_early_failures, save_interrupted
 from pytest_rmqha.plugin.stash import RUN
 from pytest_rmqha.scenarios.catalogue import PROMISE

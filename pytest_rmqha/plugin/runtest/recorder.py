@@ -6,32 +6,32 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 import pytest
 
 from pytest_rmqha.backends.clients.debug_log import warn_on_error
-from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.text.location import Location, format_locations
-from pytest_rmqha.base.waiting import format_error
+from pytest_rmqha.base.text.location import format_locations
 from pytest_rmqha.checkers.deferral import defer_failures
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.deployment.shipped import suites_folder
 from pytest_rmqha.errors import (
     UNCHECKED_REST,
     DiagnosedError,
-    HarnessError,
     InvariantNotUpheld,
     NoVerdict,
     add_further_error,
-    get_further_errors,
 )
 from pytest_rmqha.execution.experiments.divergence import Divergence
-from pytest_rmqha.model.findings.verdict import CLEANS_UP, Outcome, Verdict
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.plan.inputs import runs_profile_on_copy
-from pytest_rmqha.plugin.inputs import accept_deviations, compares_failures
+from pytest_rmqha.plugin.inputs import accept_deviation, compares_failures
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import inapplicable
-from pytest_rmqha.plugin.runtest.error_origin import name_origin
+from pytest_rmqha.plugin.runtest.error_record import (
+    classify,
+    to_error,
+)
 from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, LOSSES, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import MEASURED, RUN, SETTINGS, list_scenario_tests
@@ -41,7 +41,6 @@ from pytest_rmqha.results.checks import OUTCOMES, to_check
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
-    HARNESS,
     PASSED,
     SKIPPED,
     SUCCESSFUL,
@@ -57,8 +56,6 @@ from pytest_rmqha.results.verdict.repairs import mark_faults, mark_test
 from pytest_rmqha.scenarios.catalogue import PROFILES, PROMISE
 
 SESSION_ENDED = "the session ended during the test"
-MAX_MESSAGE = 2000
-"""Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
 
 
 @dataclass
@@ -97,62 +94,6 @@ PHASES: pytest.StashKey[Phases] = pytest.StashKey()
 SAVED_FAILURES: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 
 
-def to_error(error: BaseException) -> Error:
-    name = type(error).__name__
-    further_errors = tuple(map(_first_line, get_further_errors(error)))
-    if not isinstance(error, DiagnosedError):
-        message = format_error(error) if str(error) else ""
-        return Error(name, _first_line(message), further_errors=further_errors, kinds=_list_kinds(error))
-    return Error(
-        type=name,
-        message=_first_line(error.args[0] if error.args else ""),
-        locations=tuple(error.locations),
-        findings=tuple(clean(finding) for finding in error.findings),
-        stack_not_up=error.stack_not_up,
-        known_defects=error.known_defects,
-        check=to_check(error.verdicts[0]).name if error.verdicts else error.check,
-        blames_machine=error.blames_machine,
-        further_errors=further_errors,
-        further_checks=tuple(map(_name_further_check, get_further_errors(error).values())),
-        further_locations=tuple(map(_get_locations, get_further_errors(error).values())),
-        is_failed_recovery=error.is_failed_recovery,
-        subject=error.subject,
-        symptoms=tuple(map(str, error.symptoms)),
-        further_subjects=tuple(map(_get_subject, get_further_errors(error).values())),
-        kinds=_list_kinds(error),
-        further_kinds=tuple(map(_list_kinds, get_further_errors(error).values())),
-    )
-
-
-def _list_kinds(error: BaseException) -> tuple[str, ...]:
-    """Return what identifies a failure of the stack. One that no check names is known by its statement."""
-    if isinstance(error, DiagnosedError) and (error.check or error.verdicts):
-        return error.kinds
-    is_failure = isinstance(error, AssertionError | pytest.fail.Exception)
-    origin = name_origin(error) if is_failure else ""
-    return (origin,) if origin else ()
-
-
-def _get_subject(error: BaseException) -> str:
-    return error.subject if isinstance(error, DiagnosedError) else ""
-
-
-def _get_locations(error: BaseException) -> tuple[Location, ...]:
-    return tuple(error.locations) if isinstance(error, DiagnosedError) else ()
-
-
-def _name_further_check(error: BaseException) -> str:
-    """Return "" for an error of the harness, and for failed checks, whose subjects a name cannot hold."""
-    if not isinstance(error, InvariantNotUpheld) or error.verdicts:
-        return ""
-    return error.check or CLEANS_UP
-
-
-def _first_line(message: object) -> str:
-    lines = clean(str(message)).strip().splitlines()
-    return lines[0][:MAX_MESSAGE] if lines else ""
-
-
 def format_verdict(verdict: Verdict) -> str:
     """Return the line that ``ScenarioRecord.verdicts`` and the JUnit property ``rmq.verdict`` hold."""
     check = to_check(verdict)
@@ -167,7 +108,7 @@ def require_verdict(item: pytest.Item) -> Iterator[None]:
     """Record the verdicts of a test function. Raise NoVerdict if it records none, or ends with a skip or an xfail."""
     phases = item.stash.setdefault(PHASES, Phases())
     phases.watched = True
-    with recording() as verdicts, accept_deviations(item):
+    with recording(accept=partial(accept_deviation, item)) as verdicts:
         try:
             with _make_every_check(item):
                 yield
@@ -378,16 +319,3 @@ def write_allure_verdict(config: pytest.Config) -> None:
         folder = config.stash[RUN].folder
         stored = manifest.read_manifest(folder, asked_by="--alluredir")  # only the stored manifest is masked
         write_verdict(config.invocation_params.dir / results, stored, folder)
-
-
-def classify(error: BaseException | None) -> str:
-    """Return the outcome for an exception. An assertion is a failure of the stack; anything else is a harness error."""
-    if error is None:
-        return PASSED
-    if isinstance(error, NoVerdict):
-        return UNDECIDED
-    if isinstance(error, pytest.skip.Exception):
-        return SKIPPED
-    if isinstance(error, AssertionError | pytest.fail.Exception) and not isinstance(error, HarnessError):
-        return FAILED
-    return HARNESS

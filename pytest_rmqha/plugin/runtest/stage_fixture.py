@@ -14,15 +14,15 @@ A feature may import this plugin before pytest loads it. This word prevents a wa
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Generator, Iterator
-from dataclasses import replace
+from collections.abc import Callable, Generator, Iterator, Sequence
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import TypeVar, cast
 
 import pytest
 
 from pytest_rmqha.backends.protocol import ManagedStack
-from pytest_rmqha.checkers.deferral import raise_at_once
+from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld
 from pytest_rmqha.execution.client_access import set_default_queue_type
 from pytest_rmqha.execution.experiments.companion import CompanionRun
@@ -30,12 +30,13 @@ from pytest_rmqha.execution.experiments.divergence import find_divergence
 from pytest_rmqha.execution.experiments.experiment_runner import Observations
 from pytest_rmqha.execution.experiments.observation import Observed
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
-from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
+from pytest_rmqha.execution.overload import describe_overload_so_far
 from pytest_rmqha.execution.scenario import open_stage, prepare_stack
 from pytest_rmqha.execution.shared_vhost import SharedVhost, VhostOptions
 from pytest_rmqha.execution.stated_load import carry_load
 from pytest_rmqha.faults.client import require_use
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.plan.selection.experiments import find_companion_test
@@ -76,11 +77,14 @@ from pytest_rmqha.plugin.unavailable import StackUnavailable
 from pytest_rmqha.results.model import NO_DISKS, WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
 from pytest_rmqha.rules.definitions.missing_policies import find_unjudged_queues
+from pytest_rmqha.scenarios.checks import Diagnoser, make_diagnoser
 from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.scenarios.new_queues import await_new_queues
+from pytest_rmqha.scenarios.oracle import Oracle
 from pytest_rmqha.scenarios.stage import Stage
 
+T = TypeVar("T")
 MAX_REBUILDS = 2
 NO_ORDINARY_CLIENTS = "clients without timers of their own, whose quorum queue needs three brokers"
 SHARED_VHOSTS: pytest.StashKey[list[SharedVhost]] = pytest.StashKey()
@@ -196,7 +200,7 @@ def _show_faults_and_logs(item: pytest.Item) -> None:
 def _run_test(item: pytest.Function) -> Generator[None, object, object]:
     """Run the test and end its lease. Deselect it if its fault was withheld, and save the evidence if it fails."""
     try:
-        with end_lease_afterwards(item), excuse_time_limits(lambda: _describe_overload(item)):
+        with end_lease_afterwards(item), recording(describe_overload=partial(_describe_overload, item)):
             return (yield)
     except (*ENDS_THE_SESSION, pytest.skip.Exception):
         raise
@@ -240,26 +244,46 @@ def _rmq_observations() -> Observations:
 
 
 @pytest.fixture(name="_rmq_observe")
-def rmq_observe(
-    request: pytest.FixtureRequest, rmq_stack: ManagedStack, _rmq_observations: Observations
-) -> Callable[[Callable[[Stage], Any]], Any]:
-    """Return a function that runs each experiment once per session. ``fixtures.rmq_observe`` delegates to this."""
+def rmq_observe(request: pytest.FixtureRequest, rmq_stack: ManagedStack, _rmq_observations: Observations) -> Observer:
+    """Return the test's observer. ``fixtures.rmq_observe`` delegates to this."""
+    return Observer(request, rmq_stack, _rmq_observations)
 
-    def observe(play: Callable[[Stage], Any]) -> Any:
-        _require_disks(request.node, rmq_stack)
-        variant = request.node.stash[MARKS].variant
-        lease = partial(_lease_for, play, play.__name__, request, rmq_stack)
-        with raise_at_once():
-            observed = _rmq_observations.of(play, lease, variant, may_repeat=partial(allows_repetition, request.node))
+
+@dataclass(frozen=True, repr=False)
+class Observer(Oracle):
+    """Runs each experiment once per session. Its limits and checks are those for the one that it returned last."""
+
+    _request: pytest.FixtureRequest
+    _stack: ManagedStack
+    _observations: Observations
+
+    def __call__(self, play: Callable[[Stage], T]) -> T:
+        item = self._request.node
+        _require_disks(item, self._stack)
+        variant = item.stash[MARKS].variant
+        lease = partial(_lease_for, play, play.__name__, self._request, self._stack)
+        with recording(deferred=None):  # its failure must reach every test that observes it
+            observed = self._observations.of(play, lease, variant, may_repeat=partial(allows_repetition, item))
         if observed.first_error:
-            add_notes(request.node, describe_repetition(observed.name, observed.first_error))
-        request.node.stash[OBSERVED] = observed
-        request.node.stash.setdefault(OBSERVED_SAFETY, []).extend(observed.safety)
-        report_observation(request.node, observed)
+            add_notes(item, describe_repetition(observed.name, observed.first_error))
+        item.stash[OBSERVED] = observed
+        item.stash.setdefault(OBSERVED_SAFETY, []).extend(observed.safety)
+        report_observation(item, observed)
         judge_stated_load(observed, observed.error)
-        return observed.outcome()
+        return cast("T", observed.outcome())
 
-    return observe
+    @property
+    def faults(self) -> Sequence[Fault]:
+        observed = self._request.node.stash.get(OBSERVED, None)
+        return observed.faults if observed else ()
+
+    @property
+    def budget(self) -> Budgets:
+        return cast("Budgets", self._request.getfixturevalue("rmq_budget"))
+
+    @property
+    def diagnose(self) -> Diagnoser:
+        return make_diagnoser(self._stack)
 
 
 @contextlib.contextmanager

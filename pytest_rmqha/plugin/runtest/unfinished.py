@@ -14,6 +14,7 @@ from pytest_rmqha.errors import UNCHECKED_REST, InvariantNotUpheld, NoVerdict, a
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import BALANCER_FAILOVER
 from pytest_rmqha.plugin.lifecycle.new_failures import has_new_problem
+from pytest_rmqha.plugin.runtest.error_record import classify
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.runtest.recorder import (
     PHASES,
@@ -22,7 +23,6 @@ from pytest_rmqha.plugin.runtest.recorder import (
     Phases,
     add_verdicts,
     build_record,
-    classify,
     save_failures,
     save_record,
 )

@@ -16,8 +16,8 @@ from pytest_rmqha.model.queues.effective import has_reached
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.model.queues.routing import BUILT_IN, Route, get_dead_letter_route
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.probes.deployed.rights import Login, Permissions
 from pytest_rmqha.rules.engine.stack_context import StackContext
-from suites.general.deployed.rights import Login, Permissions
 from tests.contract.broker_model.cases import (
     DEFAULT_POLICIES_SINCE,
     MESSAGE_BYTES,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pytest_rmqha.faults.membership import grow_replicas, running_by_itself
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
-from suites.membership.empty_disk import (
+from pytest_rmqha.probes.brokers.empty_disk import (
     BACKLOG,
     BACKLOG_SIZE,
     Arrival,

@@ -13,7 +13,7 @@ from tests.live.planted.planted_maintenance import ask_queue
 
 @pytest.fixture(autouse=True)
 def _plant(monkeypatch):
-    from suites.campaign import schedule_under_load as episode
+    from pytest_rmqha.campaign import schedule_under_load as episode
 
     inject = episode._inject
 

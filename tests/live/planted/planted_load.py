@@ -25,7 +25,7 @@ def purge_the_backlog_after_the_restart(patch):
 
 
 def refuse_half_of_the_returning_clients(patch):
-    from suites.resources import storm
+    from pytest_rmqha.probes.clients import storm
 
     count_sessions = storm.count_sessions
 

@@ -17,7 +17,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 sys.path.insert(0, {suites!r})
-from suites.campaign import episodes as campaign
+from pytest_rmqha.campaign import runner as campaign
 from suites.campaign.test_combined_faults import pytest_generate_tests, stream
 from suites.campaign.test_combined_faults import test_random_combinations_of_faults_lose_nothing
 from suites.campaign.test_combined_faults import test_the_replay_of_a_schedule_loses_nothing

@@ -31,13 +31,13 @@ import contextlib
 from pytest_rmqha.errors import BudgetSpent, NoVerdict
 from pytest_rmqha.plugin.runtest import stage_fixture
 
-def excuse(_describe_overload):
+def excuse(**_terms):
     try:
         yield
     except BudgetSpent as error:
         raise NoVerdict("this machine was starved") from error
 
-stage_fixture.excuse_time_limits = contextlib.contextmanager(excuse)
+stage_fixture.recording = contextlib.contextmanager(excuse)
 """
 
 

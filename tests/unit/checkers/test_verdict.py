@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import math
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.checkers.verdict import HOOKS, Checker, Hooks, format_ranges, judge, recording, verify
+from pytest_rmqha.checkers.verdict import Checker, format_ranges, judge, recording, verify
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.findings.verdict import Acceptance, Outcome, Verdict, truncate_lines
 from pytest_rmqha.workload.history import History
@@ -80,7 +81,6 @@ def test_nested_recordings_get_every_verdict_even_if_verify_raises() -> None:
     verify(EMPTY, make_checker(Outcome.HELD, "c"))
     assert [verdict.checker for verdict in inner] == ["a"]
     assert [verdict.checker for verdict in outer] == ["a", "b"]
-    assert HOOKS.record == []
 
 
 def test_judge_evaluates_and_records_existing_verdicts() -> None:
@@ -109,12 +109,29 @@ def test_outcomes_are_ordered_by_severity() -> None:
     assert Outcome.HELD < Outcome.UNDECIDED < Outcome.BROKEN
 
 
-ANN_ACCEPTS = Hooks([lambda _: Acceptance(True, "accepted by Ann")], [], [])
+@pytest.fixture
+def ann_accepts():
+    with recording(accept=lambda _: Acceptance(True, "accepted by Ann")):
+        yield
 
 
-def test_agreement_is_shown_before_the_suspect_lines(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_rmqha.checkers.verdict.HOOKS", ANN_ACCEPTS)
+def test_inner_block_keeps_the_terms_that_it_does_not_state(ann_accepts) -> None:
+    slow = Verdict(Outcome.BROKEN, "stalls", "68 s", measured=68.0, budget=25.0, measure="publishing")
 
+    with recording(deferred=[]):
+        assert judge(slow)[0].is_accepted
+
+
+def test_verdict_of_another_thread_is_recorded() -> None:
+    held = Verdict(Outcome.HELD, "promoted", "rabbit@rmq2 leads")
+
+    with recording() as verdicts, ThreadPoolExecutor() as threads:
+        threads.submit(judge, held).result()
+
+    assert verdicts == [held]
+
+
+def test_agreement_is_shown_before_the_suspect_lines(ann_accepts) -> None:
     slow = Verdict(
         Outcome.BROKEN, "stalls", "68 s", (), 68.0, 25.0, "publishing", locations=(Location("haproxy.cfg", 3, "check"),)
     )
@@ -140,9 +157,7 @@ def test_the_error_carries_its_verdicts_and_shows_the_diagnosis_of_each() -> Non
     assert second.locations[0].text == "auth_pass ***"
 
 
-def test_safety_failures_and_unbounded_values_cannot_be_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_rmqha.checkers.verdict.HOOKS", ANN_ACCEPTS)
-
+def test_safety_failures_and_unbounded_values_cannot_be_accepted(ann_accepts) -> None:
     for measured, measure in ((3.0, ""), (math.inf, "publishing"), (None, "publishing")):
         with pytest.raises(InvariantNotUpheld):
             judge(Verdict(Outcome.BROKEN, "x", "it broke", (), measured, 1.0, measure, is_accepted=True))

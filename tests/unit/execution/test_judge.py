@@ -11,7 +11,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed, get_f
 from pytest_rmqha.execution.judge import Judge, Judgement
 from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.model.findings.verdict import FINISHES, RECOVERS, SAFETY_IS_CHECKED, Outcome, Verdict
-from pytest_rmqha.plugin.runtest.recorder import classify
+from pytest_rmqha.plugin.runtest.error_record import classify
 from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.support.leases import open_lease
 

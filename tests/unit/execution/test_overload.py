@@ -10,6 +10,7 @@ import pytest
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.checkers.time_limits import excuse_time_limit
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution import overload
@@ -77,7 +78,7 @@ def test_only_a_timeout_without_loss_is_blamed_on_the_machine(monkeypatch, waiti
 def test_a_count_that_depends_on_timing_is_excused():
     verdict = Verdict(Outcome.BROKEN, "check", "2 clients were not served", depends_on_timing=True)
 
-    assert overload.excuse_time_limit(verdict, "starved").outcome is Outcome.UNDECIDED
+    assert excuse_time_limit(verdict, "starved").outcome is Outcome.UNDECIDED
 
 
 @pytest.mark.parametrize(
@@ -93,4 +94,4 @@ def test_a_count_that_depends_on_timing_is_excused():
 def test_only_time_limits_are_excused(budget, unit, outcome):
     verdict = Verdict(Outcome.BROKEN, "check", "too much", (), 20, budget, unit=unit)
 
-    assert overload.excuse_time_limit(verdict, "too slow").outcome is outcome
+    assert excuse_time_limit(verdict, "too slow").outcome is outcome

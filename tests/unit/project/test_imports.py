@@ -27,9 +27,16 @@ SUITE_FILES = sorted((ROOT / "suites").rglob("*.py"))
 MODULES = {path.relative_to(PACKAGE).with_suffix("").as_posix(): path for path in PACKAGE_FILES}
 
 NETWORK_LIBRARIES = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
-MAY_USE_NETWORK = ("report/allure", "backends/clients/", "backends/common/", "backends/containers/", "client/")
+MAY_USE_NETWORK = (
+    "probes/ports/logins",
+    "report/allure",
+    "backends/clients/",
+    "backends/common/",
+    "backends/containers/",
+    "client/",
+)
 PYTEST = {"pytest", "_pytest", "pluggy"}
-MAY_USE_PYTEST = ("testing/", "plugin/", "cli/", *(f"{name}/" for name in FEATURES))
+MAY_USE_PYTEST = ("probes/clients/", "testing/", "plugin/", "cli/", *(f"{name}/" for name in FEATURES))
 INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 MOST_MODULES = 20
 

@@ -303,7 +303,7 @@ def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monk
         lambda _stack, only: actions.append(f"copy {only[0]}"),
     )
     monkeypatch.setattr("pytest_rmqha.rollout.applying._hold", lambda *_: 0.0)
-    monkeypatch.setattr("suites.maintenance.rollout_pass.read_state", Mock())
+    monkeypatch.setattr("pytest_rmqha.rollout.rollout_pass.read_state", Mock())
     stage = make_stage(world, rollout=Rollout(stack, old, old, {}, {}))
     world.containers.states["lb1"] = state
 

@@ -30,7 +30,7 @@ from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.problems import Symptom, blaming
-from pytest_rmqha.plugin.runtest.recorder import to_error
+from pytest_rmqha.plugin.runtest.error_record import to_error
 from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.support.leases import VHOST, open_lease
 

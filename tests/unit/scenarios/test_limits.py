@@ -191,7 +191,9 @@ def test_a_lagging_replica_depends_on_timing_and_an_undeclared_one_does_not(memb
     stack = FakeStack(World())
     stack.series = Series("4.3")
 
-    verdict = importlib.import_module("suites.shared.queue_checks").QueueChecks(stack).check_replicas(queues, 3)
+    verdict = (
+        importlib.import_module("pytest_rmqha.probes.queues.queue_checks").QueueChecks(stack).check_replicas(queues, 3)
+    )
 
     assert (verdict.outcome, verdict.depends_on_timing) == (Outcome.BROKEN, is_timed)
 

@@ -5,8 +5,8 @@ import re
 import subprocess
 from pathlib import Path
 
+from pytest_rmqha.probes.clients.idle_connections import PROGRAM, REQUEST_FILE
 from pytest_rmqha.servers.load_host import FOLDER_KEEPER, RUN_FOLDER
-from suites.general.idle_connections import PROGRAM, REQUEST_FILE
 
 
 def test_keeper_ends_the_idle_clients_of_its_own_run_only(tmp_path):

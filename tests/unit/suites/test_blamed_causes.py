@@ -101,7 +101,7 @@ def keep_clients(stack, *, stayed_up):
 
 
 def refuse_connections(stack):
-    detection = importlib.import_module("suites.balancers.detection")
+    detection = importlib.import_module("pytest_rmqha.probes.balancers.detection")
     return detection.check_misrouted([Mock(seconds=3)], {"lb1": 15}, seconds(15), stack.diagnose)[0]
 
 
@@ -183,7 +183,7 @@ def test_policy_is_blamed_only_for_its_own_queues(stacks, queue, lines):
     ],
 )
 def test_loss_in_a_power_cut_has_a_rule_only_if_its_remedy_helps(stacks, monkeypatch, name, queue, has_survivors, rule):
-    module = importlib.import_module("suites.restart.power_cut_loss")
+    module = importlib.import_module("pytest_rmqha.probes.power_cuts.loss")
     monkeypatch.setattr(module, "describe_loss", lambda *_: "")
     monkeypatch.setattr(module, "find_agreed_point", lambda *_: None)
     cut = Mock(targets={"live": Mock(queue=stacks[name].queues[queue], kind=())})
@@ -197,7 +197,7 @@ def test_loss_in_a_power_cut_has_a_rule_only_if_its_remedy_helps(stacks, monkeyp
 
 
 def test_too_few_brokers_fail_at_the_line_that_the_plan_names(tmp_path):
-    module = importlib.import_module("suites.general.redundancy")
+    module = importlib.import_module("pytest_rmqha.probes.redundancy")
     (tmp_path / "compose.yaml").write_text("services:\n  mq:\n    image: rabbitmq:4.3-management\n")
     files = Configuration.of_deployment(load_deployment(tmp_path))
     run = MagicMock(gate_files=files, gate_series=Series("4.3"))

@@ -23,7 +23,15 @@ from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE, Trait, find_ids
 from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
 from tests.mutation.scenarios import SUITES
 
-HELPERS_IN_PACKAGE = ("pytest_rmqha.rollout.", "pytest_rmqha.upgrade.rehearsal.", "pytest_rmqha.scenarios.user_queues.")
+HELPERS_IN_PACKAGE = (
+    "pytest_rmqha.application.aimed_faults",
+    "pytest_rmqha.campaign.runner",
+    "pytest_rmqha.campaign.schedule_under_load",
+    "pytest_rmqha.probes.",
+    "pytest_rmqha.rollout.",
+    "pytest_rmqha.scenarios.user_queues.",
+    "pytest_rmqha.upgrade.rehearsal.",
+)
 
 
 @pytest.fixture(autouse=True)

@@ -108,7 +108,7 @@ def test_new_leader_is_awaited_while_one_queue_may_get_it(
     monkeypatch.setattr("pytest_rmqha.base.clock.now", lambda: now)
     queues = [Queue.from_api(world.has_queue(name, node=A, state="down")) for name in ("one", "two")]
 
-    led_after = experiments("suites.general.queues.queue_leader_killed")._await_leaders(
+    led_after = experiments("suites.general.queue_leader_killed")._await_leaders(
         stage, queues, world.nodes[0], queues[:unreplicated]
     )
 
@@ -119,7 +119,7 @@ def test_new_leader_is_awaited_while_one_queue_may_get_it(
 def test_returning_mirror_is_awaited_while_it_may_catch_up(experiments, stage, evidence, waited, consumers, expected):
     queue = Queue.from_api(evidence.add_lagging_queue(consumers=consumers))
 
-    behind = experiments("suites.general.queues.queue_leader_killed").await_synchronised(stage, {queue: queue.replicas})
+    behind = experiments("suites.general.queue_leader_killed").await_synchronised(stage, {queue: queue.replicas})
 
     assert waited() == expected
     assert behind[queue].startswith(f"was not synchronised on {B}")
@@ -133,7 +133,7 @@ def test_boot_after_a_power_cut_is_awaited_while_anything_may_recover(
     evidence.add_lagging_queue()
     world.holders = holders
 
-    problems = experiments("suites.restart.power_cut")._await_healthy(stage, seconds(120))
+    problems = experiments("pytest_rmqha.probes.power_cuts.power_cut")._await_healthy(stage, seconds(120))
 
     assert waited() == expected
     assert problems[0].queue == ("/", "q")
@@ -144,7 +144,7 @@ def test_boot_after_a_power_cut_is_awaited_while_anything_may_recover(
 def test_confirms_of_a_queue_whose_only_broker_is_down_are_not_awaited(
     experiments, world, stage, waited, victim, expected
 ):
-    power_cut = experiments("suites.restart.power_cut")
+    power_cut = experiments("pytest_rmqha.probes.power_cuts.power_cut")
     target = Mock(queue=Queue.from_api(world.has_queue("plain", node=A)))
     load = Mock()
     load.workload.progress.return_value = {"live.0": (5, 0)}
@@ -170,7 +170,7 @@ LONG_SESSION = format_session("amqp", "amqp", "rmq1", "2h59m")
 @pytest.fixture
 def detect(experiments, world, evidence, monkeypatch):
     """Return a function that runs G2's check with a limit of 185 s, on a stack whose clients are never disconnected."""
-    module = experiments("suites.general.idle_connections")
+    module = experiments("pytest_rmqha.probes.clients.idle_connections")
 
     def run(*, proposed=(580, 580, 580), negotiated=(580,), sessions=SOCKET + LONG_SESSION, **changes):
         stack = MagicMock(cluster=world.cluster, balancers=world.balancers, entry_proxies=world.balancers)
@@ -233,7 +233,7 @@ def test_silent_client_is_waited_for_if_it_may_be_disconnected(detect, waited, s
 def test_idle_clients_start_again_as_soon_as_the_stack_is_repaired(experiments):
     stack = MagicMock(front="198.18.2.100", load_password="secret", needs_rebuild=True)
     stack.services.front = SimpleNamespace(port=5672, tls=False)
-    clients = experiments("suites.general.idle_connections").IdleClients(stack, silent_for=seconds(185))
+    clients = experiments("pytest_rmqha.probes.clients.idle_connections").IdleClients(stack, silent_for=seconds(185))
 
     clients.begin()
     scenario.prepare_stack(stack)

@@ -89,7 +89,7 @@ def test_advert_int_is_blamed_only_if_the_standby_waits_for_it(tmp_path, how, tr
     ],
 )
 def test_second_move_of_the_vip_is_blamed_on_who_made_it(monkeypatch, taken_at, has_preempted, cause):
-    moves = importlib.import_module("suites.balancers.vip_moves")
+    moves = importlib.import_module("pytest_rmqha.probes.vip.vip_moves")
     monkeypatch.setattr(moves, "takeover_time", lambda _stage, balancer, _since: taken_at[balancer.service])
     monkeypatch.setattr(moves, "has_preempted", lambda *_: has_preempted)
     monkeypatch.setattr(moves, "find_event", lambda *_: Mock(at=0.0))

@@ -203,7 +203,7 @@ def test_consumer_queue_has_the_default_three_quorum_members(
 ) -> None:
     experiments, waited = suite("suites.node_failure.unacknowledged_messages"), []
     monkeypatch.setattr(Cluster, "await_synced", lambda _self, queue, copies: waited.append((queue, copies)))
-    monkeypatch.setattr("suites.shared.waits.await_match", lambda *_, **__: 20)
+    monkeypatch.setattr("pytest_rmqha.probes.waits.await_match", lambda *_, **__: 20)
     world = World(size=size)
     stage = make_stage(world)
 

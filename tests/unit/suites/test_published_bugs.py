@@ -57,7 +57,7 @@ def test_isolation_that_one_peer_would_ignore_has_no_verdict(monkeypatch):
 
 @pytest.mark.parametrize(("version", "is_advised"), [("3.8.9", True), ("3.8.12", False), ("3.10.8", False)])
 def test_upgrade_is_advised_only_before_the_fix(version, is_advised):
-    module = importlib.import_module("suites.replication.published_bugs")
+    module = importlib.import_module("pytest_rmqha.probes.queues.published_bugs")
 
     verdict = module.advise_upgrade(check("kept", False, "lost"), version, fixed_in="3.8.12", issue=2749)
 

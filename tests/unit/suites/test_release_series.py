@@ -38,7 +38,7 @@ def survivors(leads: str) -> Any:
 
 @pytest.mark.parametrize(("version", "wording"), [("3.10", "was promoted"), ("4.3", "was elected")])
 def test_verdict_says_how_the_series_keeps_the_promise(suite: Any, version: str, wording: str) -> None:
-    took_over, elected = suite("suites.node_failure.failover").check_new_leaders(
+    took_over, elected = suite("pytest_rmqha.probes.queues.failover").check_new_leaders(
         survivors("rabbit@rmq2"), Series(version)
     )
 
@@ -48,7 +48,9 @@ def test_verdict_says_how_the_series_keeps_the_promise(suite: Any, version: str,
 
 @pytest.mark.parametrize("version", ["3.10", "4.3"])
 def test_expected_behaviour_does_not_excuse_a_failure(suite: Any, version: str) -> None:
-    took_over, _ = suite("suites.node_failure.failover").check_new_leaders(survivors("rabbit@rmq3"), Series(version))
+    took_over, _ = suite("pytest_rmqha.probes.queues.failover").check_new_leaders(
+        survivors("rabbit@rmq3"), Series(version)
+    )
     assert took_over.outcome is Outcome.BROKEN
 
 
@@ -68,7 +70,7 @@ def test_expected_behaviour_does_not_excuse_a_failure(suite: Any, version: str) 
 def test_unavailable_queue_needs_a_named_refusal_or_an_allowed_timeout(
     suite: Any, answer: str | Exception, may_be_silent: bool, out_of_reach: bool
 ) -> None:
-    probe = suite("suites.shared.unreplicated_queues")
+    probe = suite("pytest_rmqha.probes.queues.unreplicated_queues")
     response = probe.describe_failure(answer) if isinstance(answer, Exception) else answer
 
     assert probe.is_out_of_reach(response, may_be_silent=may_be_silent) is out_of_reach
@@ -83,7 +85,7 @@ def test_partition_strategy_is_parsed_from_erlang_output(output: str, strategy: 
 
 
 def test_default_publishers_outage_is_measured_separately_from_the_fault(suite: Any) -> None:
-    experiment = suite("suites.clients.default_publisher")
+    experiment = suite("pytest_rmqha.probes.clients.default_publisher")
     history = History(
         streams=(),
         gaps=(

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections import Counter
-from pathlib import Path
 
-from pytest_rmqha import testing
 from pytest_rmqha.scenarios.catalogue import SUBJECTS
 from tests.mutation.scenarios import SUITES
 
@@ -26,19 +24,3 @@ def test_no_two_tests_have_one_name() -> None:
 
     assert len(names) > 100
     assert [name for name, count in names.items() if count > 1] == []
-
-
-def list_imported_names(file: Path, module: str | None = None) -> set[str]:
-    """Return the names that a file imports from ``module``, or from any module."""
-    imports = [node for node in ast.parse(file.read_bytes()).body if isinstance(node, ast.ImportFrom)]
-    return {alias.name for node in imports if module in (None, node.module) for alias in node.names}
-
-
-def test_testing_exports_no_internal_name_that_the_suites_do_not_use() -> None:
-    for name in ("checks", "diagnosis", "files", "queues", "stack"):
-        exported = list_imported_names(Path(testing.__file__).with_name(f"{name}.py"))
-        used = set()
-        for file in SUITES.rglob("*.py"):
-            used |= list_imported_names(file, f"pytest_rmqha.testing.{name}")
-
-        assert exported == used, name

@@ -93,7 +93,7 @@ def test_generated_certificates_are_valid_on_a_clock_that_is_behind(tmp_path):
 
 
 def test_certificate_that_cannot_be_decoded_leaves_the_check_undecided(certificate):
-    probes = importlib.import_module("suites.general.ports.certificates")
+    probes = importlib.import_module("pytest_rmqha.probes.ports.certificates")
     sound = ssl.DER_cert_to_PEM_cert(certificate.der).encode()
     damaged = ssl.DER_cert_to_PEM_cert(certificate.der[:40]).encode()
 

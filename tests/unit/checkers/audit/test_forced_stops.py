@@ -88,7 +88,7 @@ def test_grace_period_is_deducted_once_and_only_from_a_stop_of_the_cluster(make_
 
 
 def test_scenario_about_a_graceful_stop_is_undecided_after_a_kill():
-    require_graceful_stops = importlib.import_module("suites.shared.events").require_graceful_stops
+    require_graceful_stops = importlib.import_module("pytest_rmqha.probes.events").require_graceful_stops
     require_graceful_stops([Event(1, EventKind.FAULT_INJECTED, "stop")])
 
     with pytest.raises(NoVerdict, match=f"rmq1 {KILLED}"):

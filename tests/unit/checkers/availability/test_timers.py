@@ -53,10 +53,9 @@ def test_a_consumer_is_excused_by_a_publishers_timer():
     assert delivery_stalls_for_at_most(seconds(10))(history).outcome is Outcome.UNDECIDED
 
 
-def test_an_agreed_deviation_is_still_accepted(monkeypatch):
-    monkeypatch.setattr(verdicts, "HOOKS", verdicts.Hooks([lambda _verdict: Acceptance(True)], [], []))
-
-    assert verdicts.verify(build_history([STALL]), check)[0].is_accepted
+def test_an_agreed_deviation_is_still_accepted():
+    with verdicts.recording(accept=lambda _verdict: Acceptance(True)):
+        assert verdicts.verify(build_history([STALL]), check)[0].is_accepted
 
 
 @pytest.mark.parametrize(

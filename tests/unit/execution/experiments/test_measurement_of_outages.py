@@ -34,7 +34,7 @@ def test_wait_of_a_pinned_client_is_no_outage() -> None:
 
 def test_time_for_which_the_run_holds_a_fault_is_no_outage() -> None:
     stage = make_stage()
-    importlib.import_module("suites.shared.waits").note_held(stage, 11.0)
+    importlib.import_module("pytest_rmqha.probes.waits").note_held(stage, 11.0)
     stall = Check("publishing_stalls_for_at_most(120 s)", "passed", "waited", 33.0, "s", 120)
 
     measured = measure(observe(stage, KEPT, waits={"load": 33.0}))

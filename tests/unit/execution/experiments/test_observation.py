@@ -7,6 +7,7 @@ import dataclasses
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -170,7 +171,7 @@ def test_observation_keeps_the_events_and_the_preceding_state(leases: Leases) ->
 
 
 def observed(history: History | None) -> Observed:
-    return Observed("p", None, None, history, (), ("a", "b"), 100.0, 130.0)
+    return Observed("p", None, None, history, (), (Mock(title="a"), Mock(title="b")), 100.0, 130.0)
 
 
 def make_history() -> History:

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.checkers.deferral import defer_failures, raise_at_once
+from pytest_rmqha.checkers.deferral import defer_failures
 from pytest_rmqha.checkers.time_limits import excuse_time_limit
 from pytest_rmqha.checkers.verdict import judge, recording
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, NoVerdict, add_further_error
@@ -20,7 +20,7 @@ from pytest_rmqha.model.findings.known_failures import (
 )
 from pytest_rmqha.model.findings.subjects import Subjects
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
-from pytest_rmqha.plugin.runtest.recorder import to_error
+from pytest_rmqha.plugin.runtest.error_record import to_error
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.report.wording.known_failures import state_answer
@@ -335,7 +335,7 @@ def test_blocked_promise_may_be_undecided_by_its_waits():
 
 def test_experiment_that_ends_at_an_undecided_check_is_recorded_as_unfinished():
     def observe_experiment():
-        with raise_at_once():
+        with recording(deferred=None):
             judge(Verdict(Outcome.UNDECIDED, "a_wait", "the client's timers explain it", measured=15.2, unit="s"))
 
     with recording() as verdicts, pytest.raises(NoVerdict), defer_failures(print):

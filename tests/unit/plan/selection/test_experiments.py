@@ -138,7 +138,7 @@ def test_a_declared_function_is_an_experiment_whatever_its_signature() -> None:
 
 
 def test_a_shipped_helper_that_takes_the_stage_is_no_experiment() -> None:
-    assert not is_experiment(importlib.import_module("suites.application.aimed_faults").hold_fault)
+    assert not is_experiment(importlib.import_module("pytest_rmqha.application.aimed_faults").hold_fault)
 
 
 def test_faults_are_found_through_helpers_and_modules() -> None:

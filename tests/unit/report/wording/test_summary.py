@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.known_failures import Baseline
-from pytest_rmqha.plugin.runtest.recorder import to_error
+from pytest_rmqha.plugin.runtest.error_record import to_error
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.fault_table import MAX_ROWS
 from pytest_rmqha.report.wording.known_failures import describe_groups

@@ -8,7 +8,7 @@ import pytest
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed, add_further_error
 from pytest_rmqha.model.findings.severity import Severity
-from pytest_rmqha.plugin.runtest.recorder import to_error
+from pytest_rmqha.plugin.runtest.error_record import to_error
 from pytest_rmqha.report.html.document import build_document
 from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Setting

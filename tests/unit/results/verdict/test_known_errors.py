@@ -6,7 +6,7 @@ from pytest_rmqha.base.waiting import await_match
 from pytest_rmqha.checkers.audit.logs import name_crashes
 from pytest_rmqha.errors import InvariantNotUpheld, add_further_error
 from pytest_rmqha.model.findings.verdict import FINISHES, LOGS
-from pytest_rmqha.plugin.runtest.recorder import to_error
+from pytest_rmqha.plugin.runtest.error_record import to_error
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE

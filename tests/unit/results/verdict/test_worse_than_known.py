@@ -10,7 +10,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, add_further_error
 from pytest_rmqha.model.findings.known_failures import WAITS, Extent
 from pytest_rmqha.model.findings.subjects import Subjects
 from pytest_rmqha.model.findings.verdict import FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
-from pytest_rmqha.plugin.runtest.recorder import to_error
+from pytest_rmqha.plugin.runtest.error_record import to_error
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.report.wording.known_failures import describe_item

@@ -8,7 +8,7 @@ from pytest_rmqha.errors import ConnectionClosed, PortRefused, RequestTimeout, U
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits
 from pytest_rmqha.formats.haproxy.routes import find_refusals
-from suites.shared import logins
+from pytest_rmqha.probes.ports import logins
 from tests.support.inputs.balancer_copies import load_servers
 from tests.support.inputs.unset_variables import with_backend
 from tests.support.stages import make_stage, stub

@@ -19,7 +19,7 @@ WAY = "198.18.2.100:5672"
 
 @pytest.fixture
 def experiment() -> Any:
-    return importlib.import_module("suites.balancers.balancer_logs")
+    return importlib.import_module("pytest_rmqha.probes.balancers.balancer_logs")
 
 
 def make_connect(at: float, role: str = "prober", took: float = 0.02, ok: bool = True, peer: str = WAY) -> Connect:

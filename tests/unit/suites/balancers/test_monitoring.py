@@ -81,7 +81,7 @@ def the_dead_one_is_marked_down_in_time(number: int) -> str:
 def test_single_login_among_failures_is_not_a_recovery(
     suite: Any, fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
 ) -> None:
-    logins = suite("suites.shared.logins")
+    logins = suite("pytest_rmqha.probes.ports.logins")
     monkeypatch.setattr(logins, "is_management_page", lambda *_: True)
 
     login = logins.probe_login(stage_where(fake_clock, answers), since=fake_clock.at)
@@ -95,7 +95,7 @@ def test_single_login_among_failures_is_not_a_recovery(
 def test_unserved_page_is_recorded_and_not_raised(
     suite: Any, fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    logins = suite("suites.shared.logins")
+    logins = suite("pytest_rmqha.probes.ports.logins")
 
     def refuse(*_: Any) -> bool:
         raise OSError("refused")
@@ -139,7 +139,10 @@ def serving() -> Iterator[Callable[[bytes], int]]:
     ],
 )
 def test_served_page_must_be_the_management_ui(suite: Any, serving: Any, answer: bytes, is_it: bool) -> None:
-    assert suite("suites.shared.logins").is_management_page("127.0.0.1", ServiceEndpoint(serving(answer))) is is_it
+    assert (
+        suite("pytest_rmqha.probes.ports.logins").is_management_page("127.0.0.1", ServiceEndpoint(serving(answer)))
+        is is_it
+    )
 
 
 # V19 judges logins
@@ -151,7 +154,7 @@ def outcomes(suite: Any, **logins: Any) -> list[bool]:
 
 
 def test_consecutive_logins_in_every_phase_pass(suite: Any) -> None:
-    login = suite("suites.shared.logins").Login(0.3, frozenset({"prod"}), True)
+    login = suite("pytest_rmqha.probes.ports.logins").Login(0.3, frozenset({"prod"}), True)
 
     assert outcomes(suite, before=login, dead=login) == [True, True, True]
 
@@ -165,7 +168,7 @@ def test_consecutive_logins_in_every_phase_pass(suite: Any) -> None:
     ],
 )
 def test_each_missing_observation_fails(suite: Any, changes: dict[str, Any], held: list[bool]) -> None:
-    login = suite("suites.shared.logins").Login
+    login = suite("pytest_rmqha.probes.ports.logins").Login
     prod = frozenset({"prod"})
     wrong = login(**{"after": 0.3, "names": prod, "page": True, **changes})
 
@@ -173,7 +176,7 @@ def test_each_missing_observation_fails(suite: Any, changes: dict[str, Any], hel
 
 
 def test_missing_and_misordered_sessions_are_separate_failures(suite: Any) -> None:
-    logged = suite("suites.balancers.balancer_logs").SessionLogCheck
+    logged = suite("pytest_rmqha.probes.balancers.balancer_logs").SessionLogCheck
     judged = suite("suites.balancers.test_monitoring").check_session_log
 
     def held(**sessions: Any) -> list[bool]:
@@ -203,7 +206,7 @@ def test_late_page_is_recorded_and_not_raised(
 
 
 def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> None:
-    views, world = suite("suites.balancers.balancer_logs"), World()
+    views, world = suite("pytest_rmqha.probes.balancers.balancer_logs"), World()
     commands: list[tuple[str, ...]] = []
 
     def respond(_: str, command: tuple[str, ...]) -> Answer:

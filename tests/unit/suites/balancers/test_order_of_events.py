@@ -16,7 +16,7 @@ FAIL_BACK = TrafficGap("p.load", "publish", 8.9, 25)
 
 @pytest.fixture
 def experiments():
-    return lambda name: importlib.import_module(f"suites.balancers.{name}")
+    return importlib.import_module
 
 
 def make_files(world, setting):
@@ -36,7 +36,10 @@ def test_only_a_fail_back_that_g8_will_judge_is_omitted(experiments, monkeypatch
     stage = make_stage(world, config_files=make_files(world, setting), is_disposable=is_disposable)
     history = History((), gaps=(FAILOVER, FAIL_BACK), window=(0, 30))
 
-    assert experiments("vip_moves").omit_fail_back(stage, history, world.balancers[0]).gaps == expected
+    assert (
+        experiments("pytest_rmqha.probes.vip.vip_moves").omit_fail_back(stage, history, world.balancers[0]).gaps
+        == expected
+    )
 
 
 @pytest.mark.parametrize(
@@ -50,7 +53,7 @@ def test_holder_is_heard_before_its_rival(experiments, monkeypatch, setting, exp
     muted_while_waiting = set()
     clock.then = lambda: muted_while_waiting.update(name for name, drops in world.filters.items() if drops.rules)
     stage = make_stage(world, config_files=make_files(world, setting))
-    fault = experiments("failover")._drop_vrrp_in_order(stage, world.balancers[0], world.vip)
+    fault = experiments("suites.balancers.failover")._drop_vrrp_in_order(stage, world.balancers[0], world.vip)
     fault.inject()
     world.holders.append("lb2")
 
@@ -65,6 +68,6 @@ def test_wait_to_connect_that_outlasts_a_fail_back_keeps_its_end(experiments):
     results += [("prober", 12, True), ("prober", 13, False)]
     history = History((), connects=tuple(Connect(role, at, 0.5, ok) for role, at, ok in results))
 
-    attempts = experiments("vip_moves").list_attempts_to_recover(history, 10)
+    attempts = experiments("pytest_rmqha.probes.vip.vip_moves").list_attempts_to_recover(history, 10)
 
     assert [(attempt.role, attempt.at) for attempt in attempts] == [("prober", 11), ("prober", 12)]

@@ -80,7 +80,7 @@ def test_fault_outlasts_the_checks_of_haproxy_and_keepalived(experiments, stage,
     page = stage.balancers[0].page
     page.changing = lambda: frozenset(["amqp/rmq2"] if clock.now() < KILLED_AT + changes_for else [])
 
-    assert experiments("suites.balancers.reaction").await_reaction(stage, KILLED_AT)
+    assert experiments("pytest_rmqha.probes.balancers.reaction").await_reaction(stage, KILLED_AT)
     assert clock.now() - KILLED_AT == pytest.approx(expected, abs=0.5)
 
 
@@ -88,12 +88,12 @@ def test_fault_outlasts_the_checks_of_haproxy_and_keepalived(experiments, stage,
 def test_reaction_that_cannot_be_read_is_not_finished(experiments, stage, clock, expected):
     stage.balancers[0].page.changing = MagicMock(side_effect=ToolFailed("no page"))
 
-    assert not experiments("suites.balancers.reaction").await_reaction(stage, KILLED_AT)
+    assert not experiments("pytest_rmqha.probes.balancers.reaction").await_reaction(stage, KILLED_AT)
     assert clock.now() - KILLED_AT == pytest.approx(expected, abs=0.5)
 
 
 def test_publishers_and_new_clients_are_judged_after_the_reaction(experiments, stage, clock, monkeypatch):
-    module = experiments("suites.general.queues.queue_leader_killed")
+    module = experiments("suites.general.queue_leader_killed")
     load = MagicMock()
     load.is_served = lambda *_, **__: clock.now() < KILLED_AT + 5
     monkeypatch.setattr(module, "_count_connected", lambda _workload: module.CROWD if load.is_served() else 0)
@@ -105,14 +105,14 @@ def test_publishers_and_new_clients_are_judged_after_the_reaction(experiments, s
 
 @pytest.mark.parametrize(("measured", "expected"), [(10.1, 15), (14.9, 15), (17, 17), (1, 1), (math.inf, math.inf)])
 def test_detection_is_judged_for_a_kill_just_after_a_check(experiments, stage, measured, expected):
-    detection = experiments("suites.balancers.detection")
+    detection = experiments("pytest_rmqha.probes.balancers.detection")
 
     assert detection.find_slowest_detections(stage, {"lb1": {"amqp/rmq1"}}, {"lb1": measured}) == {"lb1": expected}
 
 
 @pytest.mark.parametrize(("measured", "expected"), [(16.1, 21), (20.9, 21), (22, 22), (12, 12), (math.inf, math.inf)])
 def test_detection_of_a_freeze_includes_the_timeout_of_each_check(experiments, stage, measured, expected):
-    detection = experiments("suites.balancers.detection")
+    detection = experiments("pytest_rmqha.probes.balancers.detection")
 
     slowest = detection.find_slowest_detections(stage, {"lb1": {"amqp/rmq1"}}, {"lb1": measured}, is_frozen=True)
 
@@ -130,7 +130,7 @@ def test_freeze_that_was_noticed_in_time_by_chance_fails(stage):
 
 @pytest.mark.parametrize("down_after", [10.1, 14.9])
 def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiments, stage, mark_down, down_after):
-    detection = experiments("suites.balancers.detection")
+    detection = experiments("pytest_rmqha.probes.balancers.detection")
     mark_down(down_after)
 
     history = detection.omit_misrouted(stage, probe(fails_until=down_after))
@@ -149,7 +149,7 @@ def test_failures_that_the_timers_do_not_explain_stay_in_the_history(experiments
         mark_down(down_after)
     history = probe(fails_until=30)
 
-    assert experiments("suites.balancers.detection").omit_misrouted(stage, history) == history
+    assert experiments("pytest_rmqha.probes.balancers.detection").omit_misrouted(stage, history) == history
 
 
 def list_ports_on_page(stage, **ports):
@@ -165,7 +165,7 @@ def test_only_servers_that_cannot_carry_amqp_are_left_out(experiments, stage, po
     stage.stack.config_files["rmq1"] = [file("rabbitmq.conf", "listeners.ssl.default = 5671\n")]
     list_ports_on_page(stage, **ports)
 
-    servers = experiments("suites.balancers.detection").list_non_amqp_servers(
+    servers = experiments("pytest_rmqha.probes.balancers.detection").list_non_amqp_servers(
         stage, stage.balancers[0], stage.cluster.nodes[0]
     )
 
@@ -177,7 +177,7 @@ def test_quick_check_of_the_management_port_hides_no_misrouted_connection(experi
     mark_down(1.5, "lb1/web/rmq1")
     mark_down(12)
 
-    assert len(experiments("suites.balancers.detection").find_misrouted(stage, probe(fails_until=12))) == 3
+    assert len(experiments("pytest_rmqha.probes.balancers.detection").find_misrouted(stage, probe(fails_until=12))) == 3
 
 
 def test_slow_check_of_the_management_port_excuses_no_failed_connection(experiments, stage, mark_down):
@@ -187,7 +187,7 @@ def test_slow_check_of_the_management_port_excuses_no_failed_connection(experime
     mark_down(30)
     history = probe(fails_until=30)
 
-    assert experiments("suites.balancers.detection").omit_misrouted(stage, history) == history
+    assert experiments("pytest_rmqha.probes.balancers.detection").omit_misrouted(stage, history) == history
 
 
 @pytest.mark.parametrize(("tracked", "expected"), [("web/rmq1", 15), ("relay", 15), ("rmq1", 11)])
@@ -198,7 +198,7 @@ def test_server_that_tracks_another_is_judged_by_its_timers(experiments, stage, 
     )
     stage.stack.config_files["lb1"] = [file("haproxy.cfg", text)]
 
-    slowest = experiments("suites.balancers.detection").find_slowest_detections(
+    slowest = experiments("pytest_rmqha.probes.balancers.detection").find_slowest_detections(
         stage, {"lb1": {"amqp/rmq1"}}, {"lb1": 11}
     )
 
@@ -220,7 +220,7 @@ def test_statistics_page_is_compared_once_a_slow_check_has_reacted(
 def test_plugin_servers_are_found_on_usual_and_configured_ports(experiments, stage):
     stage.stack.config_files["rmq1"] = [file("rabbitmq.conf", "stomp.listeners.tcp.1 = 7000\n")]
     list_ports_on_page(stage, amqp=5672, web=15672, metrics=15692, mqtt=1883, stomp=7000)
-    detection = experiments("suites.balancers.detection")
+    detection = experiments("pytest_rmqha.probes.balancers.detection")
 
     servers = detection.list_messaging_servers(stage, stage.balancers[0], stage.cluster.nodes[0])
 
@@ -239,14 +239,18 @@ def test_survivor_on_its_way_down_is_awaited(experiments, stage, clock, changes_
     page.changing = lambda: frozenset(["amqp/rmq1"] if is_changing() else [])
     page.states = lambda: {"amqp/rmq1": "UP" if is_changing() else final_state, "amqp/victim": "DOWN"}
 
-    survivors = experiments("suites.balancers.reaction").watch_survivors(stage, {"lb1/amqp/rmq1"}, KILLED_AT)
+    survivors = experiments("pytest_rmqha.probes.balancers.reaction").watch_survivors(
+        stage, {"lb1/amqp/rmq1"}, KILLED_AT
+    )
 
     assert (survivors.down, survivors.has_settled) == (down, has_settled)
 
 
 @pytest.mark.parametrize(("frozen_for", "expected"), [(0, 12), (13, 0)])
 def test_freeze_is_prolonged_only_until_survivors_are_checked(experiments, stage, clock, frozen_for, expected):
-    experiments("suites.balancers.reaction").watch_survivors(stage, {"lb1/amqp/rmq1"}, KILLED_AT - frozen_for)
+    experiments("pytest_rmqha.probes.balancers.reaction").watch_survivors(
+        stage, {"lb1/amqp/rmq1"}, KILLED_AT - frozen_for
+    )
 
     assert clock.now() - KILLED_AT == pytest.approx(expected, abs=0.5)
 
@@ -256,7 +260,7 @@ def test_freeze_is_prolonged_only_until_survivors_are_checked(experiments, stage
     [(True, 24, [None]), (True, 0, ["198.18.2.2"]), (False, 0, ["198.18.2.2"]), (False, 24, [])],
 )
 def test_backlog_bypasses_an_entry_point_that_refuses_clients(experiments, stage, has_confirms, crowd, hosts):
-    module = experiments("suites.general.queues.queue_leader_killed")
+    module = experiments("suites.general.queue_leader_killed")
     load = MagicMock()
     service = module._Service(has_confirms=has_confirms, crowd=crowd, has_settled=True)
 
@@ -269,6 +273,8 @@ def test_backlog_bypasses_an_entry_point_that_refuses_clients(experiments, stage
 def test_unreplicated_queue_is_declared_at_a_surviving_broker(experiments, stage):
     workload = MagicMock()
 
-    experiments("suites.shared.unreplicated_queues").try_declarations(stage, workload, "plain", stage.cluster.nodes[0])
+    experiments("pytest_rmqha.probes.queues.unreplicated_queues").try_declarations(
+        stage, workload, "plain", stage.cluster.nodes[0]
+    )
 
     assert [call.kwargs["host"] for call in workload.declare.call_args_list] == ["198.18.2.2", "198.18.2.2"]

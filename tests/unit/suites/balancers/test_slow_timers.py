@@ -31,7 +31,7 @@ def clock(monkeypatch):
 
 @pytest.fixture
 def slow_timers(clock):
-    return importlib.import_module("suites.balancers.slow_timers")
+    return importlib.import_module("pytest_rmqha.probes.balancers.slow_timers")
 
 
 def format_keepalived(priority, check, instance):
@@ -71,7 +71,7 @@ def fail_over(slow_timers, clock, monkeypatch):
             is_gone=lambda: not active,
         )
         with stage.chaos.inject(fault):
-            successor = importlib.import_module("suites.balancers.failover").find_successor(stage, holder)
+            successor = importlib.import_module("pytest_rmqha.probes.vip.takeover").find_successor(stage, holder)
             return stage, clock.now() - began, successor == standby
 
     return run
@@ -162,7 +162,7 @@ def test_short_fault_that_ends_while_a_check_is_failing_leaves_a_lower_limit(slo
 
 @pytest.mark.parametrize(("members", "awaited"), [("ab", []), ("abc", ["live"]), ("bc", ["live"])])
 def test_restart_does_not_wait_for_a_queue_without_a_majority(monkeypatch, members, awaited):
-    module = importlib.import_module("suites.shared.user_backlog")
+    module = importlib.import_module("pytest_rmqha.probes.queues.user_backlog")
     await_confirms = Mock(return_value=True)
     monkeypatch.setattr(module, "await_further_confirms", await_confirms)
     victim = Mock()
@@ -181,7 +181,7 @@ def test_restart_does_not_wait_for_a_queue_without_a_majority(monkeypatch, membe
 
 @pytest.mark.parametrize("has_confirmed", [True, False])
 def test_power_cut_that_ends_without_confirms_leaves_a_lower_limit(monkeypatch, has_confirmed):
-    module = importlib.import_module("suites.restart.power_cut")
+    module = importlib.import_module("pytest_rmqha.probes.power_cuts.power_cut")
     monkeypatch.setattr(module, "_await_confirms", lambda *_: has_confirmed)
     stage = make_stage()
     stage.timeline.add(EventKind.FAULT_INJECTED, "power cut")

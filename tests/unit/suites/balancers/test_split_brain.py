@@ -241,7 +241,7 @@ def test_entry_is_removed_only_if_nothing_else_will_repair_it(experiments, refre
 
 
 def test_entry_outlasts_every_limit_on_the_clients_wait(experiments):
-    stale_arp = importlib.import_module("suites.balancers.stale_arp")
+    stale_arp = importlib.import_module("pytest_rmqha.probes.vip.stale_arp")
     limits = [Objectives()(BROKER_KILL, metric) for metric in ("publishing", "delivery", "connecting")]
 
     assert stale_arp.OUTAGE_IS_CERTAIN_AFTER.stated > max(*limits, Objectives()(BALANCER_FAILOVER, "recovery"))
@@ -307,7 +307,7 @@ def test_entry_is_not_pointed_at_a_rival_that_shares_the_mac_address(experiments
 
 @pytest.mark.parametrize(("takeovers", "refresh", "is_reloaded"), [(2, 30, True), (1, 30, False), (2, 5, False)])
 def test_timers_of_earlier_takeovers_are_cancelled(experiments, monkeypatch, takeovers, refresh, is_reloaded):
-    stale_arp = importlib.import_module("suites.balancers.stale_arp")
+    stale_arp = importlib.import_module("pytest_rmqha.probes.vip.stale_arp")
     split = Split(["lb1"], OTHER_LINK)
     split.configure(refresh)
     reload = Mock(within=1)

@@ -213,14 +213,14 @@ def test_takeover_is_not_timed_by_another_vip(suite, clock):
     stage.timeline.add(EventKind.VIP, SECOND, "held", 101.0, member="lb2", held=True)
     stage.timeline.add(EventKind.VIP, MAIN, "held", 109.0, member="lb2", held=True)
 
-    assert suite("suites.balancers.failover").takeover_time(stage, stage.balancers[1], since=100) == 109
+    assert suite("pytest_rmqha.probes.vip.vip_moves").takeover_time(stage, stage.balancers[1], since=100) == 109
 
 
 def test_ipv6_vip_is_listed_as_not_tested(suite):
     stage = ThreeBalancers().stage
     stage.stack.config_files["lb1"] = [file("keepalived.conf", format_instance("::1", 1, router_id=6))]
 
-    notes = suite("suites.balancers.vip_members").list_unwatched_vips(stage)
+    notes = suite("pytest_rmqha.probes.vip.vip_members").list_unwatched_vips(stage)
 
     assert [note.names for note in notes] == [("::1",)]
 
@@ -258,7 +258,7 @@ def test_further_vip_carries_amqp_unless_it_has_another_purpose(suite, amqp_bind
     for member in stage.stack.topology.members:
         stage.stack.config_files[member.service] = [file("haproxy.cfg", amqp + web), file("keepalived.conf", instances)]
 
-    port = suite("suites.balancers.vip_members").find_amqp_port(stage, stage.other_vips[0])
+    port = suite("pytest_rmqha.probes.vip.vip_members").find_amqp_port(stage, stage.other_vips[0])
 
     assert (port is not None) == carries_amqp
 

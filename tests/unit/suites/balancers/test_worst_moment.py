@@ -76,7 +76,7 @@ class Pair:
             in_effect=lambda: bool(active),
             is_gone=lambda: not active,
         )
-        worst_moment = importlib.import_module("suites.balancers.worst_moment")
+        worst_moment = importlib.import_module("pytest_rmqha.probes.vip.worst_moment")
         with worst_moment.inject_at_worst_moment(self.stage, fault, self.holder, self.vip):
             (injected_at,) = active
             assert self.stage.chaos.on_strike == []

@@ -44,7 +44,7 @@ def experiment() -> Any:
     ],
 )
 def test_preemption_window_follows_the_configured_delays(experiment: Any, lines: list[str], due: float) -> None:
-    assert experiment("suites.general.balancer_failover").preemption_window(lines) == pytest.approx(due)
+    assert experiment("pytest_rmqha.probes.vip.takeover").preemption_window(lines) == pytest.approx(due)
 
 
 @pytest.mark.parametrize(("change", "due"), [(None, 12), ("K08b", 22), ("K06", 47), ("K27", 12)])
@@ -55,7 +55,7 @@ def test_preemption_window_covers_the_files_of_every_balancer(
     files = {name: list(load_member_files([folder], name, "balancer").values()) for name in ("lb1", "lb2")}
     stage = make_stage(config_files=files)
 
-    assert experiment("suites.general.balancer_failover")._read_preemption_window(stage) == due
+    assert experiment("pytest_rmqha.probes.vip.takeover")._read_preemption_window(stage) == due
 
 
 @pytest.fixture

@@ -69,8 +69,9 @@ def test_missing_declared_resources_are_named(experiment: Any) -> None:
     file = ConfigFile("definitions.json", Path("/mine/definitions.json"), "", text.encode(), 0o644)
 
     missing = list(
-        experiment("suites.general.queues.declared_resources").find_missing(
-            world.nodes[0], experiment("suites.general.queues.declared_resources").expected_entries([file], ())
+        experiment("pytest_rmqha.probes.definitions.declared_resources").find_missing(
+            world.nodes[0],
+            experiment("pytest_rmqha.probes.definitions.declared_resources").expected_entries([file], ()),
         )
     )
 
@@ -85,7 +86,7 @@ def test_queues_that_delete_themselves_and_their_bindings_need_not_exist(experim
     body = export(*queues, policy("p", "^c$", expires=1), bind("x", "kept"), bind("x", "b"))
     file = ConfigFile("d.json", Path("d.json"), "", json.dumps(body).encode(), 0o644)
 
-    expected = experiment("suites.general.queues.declared_resources").expected_entries(
+    expected = experiment("pytest_rmqha.probes.definitions.declared_resources").expected_entries(
         [file], [LossyQueues("^metrics", "by design")]
     )
 

@@ -13,9 +13,9 @@ from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.definitions import Definitions
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.releases.series import Series
-from suites.general.deployed import keys
-from suites.general.deployed.keys import publish_deployed_keys
-from suites.general.deployed.rights import STAND_IN, try_deployed_rights
+from pytest_rmqha.probes.deployed import keys
+from pytest_rmqha.probes.deployed.keys import publish_deployed_keys
+from pytest_rmqha.probes.deployed.rights import STAND_IN, try_deployed_rights
 from tests.support.inputs.definitions import bind, exchange, export, queue
 from tests.support.stages import make_stage
 

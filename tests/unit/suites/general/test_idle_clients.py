@@ -17,7 +17,7 @@ from tests.support.doubles.fakes import FakeClock
 
 
 def test_disconnection_before_a_step_remains_evidence():
-    module = importlib.import_module("suites.general.idle_connections")
+    module = importlib.import_module("pytest_rmqha.probes.clients.idle_connections")
     remote = RemoteClock()
     for at, offset in ((100, 5000), (150, 5000), (160, 5600)):
         add_reading(remote, at, offset)
@@ -35,7 +35,7 @@ def test_disconnection_before_a_step_remains_evidence():
 
 def test_background_clients_that_start_late_keep_the_brokers_heartbeat(monkeypatch):
     """With the heartbeat of the short run, they would pass G2 on brokers that have heartbeats turned off."""
-    module = importlib.import_module("suites.general.idle_connections")
+    module = importlib.import_module("pytest_rmqha.probes.clients.idle_connections")
     monkeypatch.setattr(module, "AFTER_REPAIR", [])
     stack = MagicMock(front="198.18.40.46", load_password="secret")
     stack.services.front = SimpleNamespace(port=5672, tls=False)
@@ -61,7 +61,7 @@ def test_background_clients_that_start_late_keep_the_brokers_heartbeat(monkeypat
     ids=["proven", "not yet proven", "another client was disconnected", "a later client is disconnected"],
 )
 def test_rebuild_keeps_the_proof_that_an_idle_client_survives(monkeypatch, before_rebuild, after_rebuild, expected):
-    module = importlib.import_module("suites.general.idle_connections")
+    module = importlib.import_module("pytest_rmqha.probes.clients.idle_connections")
     clock = FakeClock()
     clock.at = 200.0
     clock.install(monkeypatch)
@@ -83,7 +83,7 @@ def test_rebuild_keeps_the_proof_that_an_idle_client_survives(monkeypatch, befor
 
 @pytest.mark.parametrize(("pgrep_code", "expected"), [(0, Outcome.HELD), (1, Outcome.UNDECIDED)])
 def test_log_of_clients_that_have_died_is_not_kept_as_proof(monkeypatch, pgrep_code, expected):
-    module = importlib.import_module("suites.general.idle_connections")
+    module = importlib.import_module("pytest_rmqha.probes.clients.idle_connections")
     clock = FakeClock()
     clock.at = 200.0
     clock.install(monkeypatch)
@@ -113,7 +113,7 @@ def test_log_of_clients_that_have_died_is_not_kept_as_proof(monkeypatch, pgrep_c
 def test_scenario_waits_for_a_client_that_has_nearly_lasted(
     monkeypatch, age, is_last_chance, is_in_chapter_order, expected
 ):
-    module = importlib.import_module("suites.general.idle_connections")
+    module = importlib.import_module("pytest_rmqha.probes.clients.idle_connections")
     clock = FakeClock()
     clock.at = 200.0
     clock.install(monkeypatch)

@@ -35,7 +35,7 @@ def gaps(tmp_path):
 def test_only_a_copy_has_gaps(is_disposable, count, tmp_path):
     stage = stage_with(tmp_path, IN_MANAGEMENT_CHECK, is_disposable=is_disposable)
 
-    assert len(suite("suites.shared.port_gaps").find_management_gaps(stage)) == count
+    assert len(suite("pytest_rmqha.probes.ports.port_gaps").find_management_gaps(stage)) == count
 
 
 def test_port_with_a_gap_is_not_probed_for_open_pages(tmp_path, monkeypatch):
@@ -106,7 +106,7 @@ def test_open_page_is_undecided_if_the_copy_lacks_its_access_rule(
 def test_no_login_is_tried_through_a_backend_with_a_gap(tmp_path):
     stage = stage_with(tmp_path, IN_MANAGEMENT_CHECK)
     ask = stub(stage, "name_through_the_vip")
-    login = suite("suites.shared.logins").probe_login(stage, 0.0)
+    login = suite("pytest_rmqha.probes.ports.logins").probe_login(stage, 0.0)
     onlookers = suite("suites.balancers.test_monitoring")
     monitoring = SimpleNamespace(snapshots={onlookers.DEAD: SimpleNamespace(login=login)})
 
@@ -130,11 +130,11 @@ def test_cluster_name_is_undecided_unless_the_brokers_disagree(last, expected, g
 
 def try_ports(stage, monkeypatch, protocol, number):
     """Run the experiment with AMQP on 5672 and 5673, and a dead port of a plugin."""
-    experiment = suite("suites.general.ports.entry_ports")
-    survey_module = suite("suites.general.ports.port_survey")
+    experiment = suite("suites.general.entry_ports")
+    survey_module = suite("pytest_rmqha.probes.ports.port_survey")
     amqp = stage.services.amqp
     ports = [experiment.AmqpPort("the entry point", VIP, replace(amqp, port=port)) for port in (5672, 5673)]
-    greeting = suite("suites.general.ports.greetings").Greeting(protocol=protocol)
+    greeting = suite("pytest_rmqha.probes.ports.greetings").Greeting(protocol=protocol)
     dead_port = experiment.PluginPort(name="the entry point", addresses=(VIP,), number=number, greeting=greeting)
     survey = survey_module.PortSurvey(
         brokers={}, within=seconds(0), advertised=survey_module.AdvertisedAddresses(), notes=[], dead={dead_port: None}

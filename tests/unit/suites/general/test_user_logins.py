@@ -15,9 +15,16 @@ from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.findings.notes import KNOWN_RISK, NOT_TESTED
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.topology import Services
+from pytest_rmqha.probes.definitions import entry_logins
+from pytest_rmqha.probes.definitions.entry_logins import (
+    ADMITTED,
+    REFUSED,
+    check_logins,
+    find_other_users,
+    list_logins,
+    try_logins,
+)
 from pytest_rmqha.rules.rabbitmq.local_users import LOCAL_USER
-from suites.general.users import entry_logins
-from suites.general.users.entry_logins import ADMITTED, REFUSED, check_logins, find_other_users, list_logins, try_logins
 from tests.support.stages import make_stage
 
 NO_CONNECTIONS = {"max-connections": 0}

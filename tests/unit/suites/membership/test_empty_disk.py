@@ -64,7 +64,7 @@ def suite():
 
 @pytest.fixture
 def experiment(suite):
-    return importlib.import_module("suites.membership.empty_disk")
+    return importlib.import_module("pytest_rmqha.probes.brokers.empty_disk")
 
 
 @pytest.fixture

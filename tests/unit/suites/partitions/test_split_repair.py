@@ -32,7 +32,7 @@ def answer_queries(monkeypatch, strategy, is_healing=lambda _node: "false"):
     ],
 )
 def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, stays_split, is_disposable, expected):
-    split = importlib.import_module("suites.partitions.split")
+    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()
     answer_queries(monkeypatch, strategy)
@@ -57,7 +57,7 @@ def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, s
     ("healing_polls", "reason"), [(2, ""), (9, "autoheal had not finished after 60 s; the run restarted no broker")]
 )
 def test_heal_lasts_until_autoheal_has_ended_even_if_the_cluster_looks_whole(monkeypatch, healing_polls, reason):
-    split = importlib.import_module("suites.partitions.split")
+    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()
     answers_of_winner = ["true"] * healing_polls
@@ -76,7 +76,7 @@ def test_heal_lasts_until_autoheal_has_ended_even_if_the_cluster_looks_whole(mon
 
 
 def test_broker_that_cannot_be_asked_about_autoheal_does_not_count_as_healed(monkeypatch):
-    split = importlib.import_module("suites.partitions.split")
+    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     is_healing = MagicMock(side_effect=[ToolFailed("the node is stopping"), "false", "false", "false"])
     answer_queries(monkeypatch, "autoheal", is_healing)
@@ -90,7 +90,7 @@ def test_broker_that_cannot_be_asked_about_autoheal_does_not_count_as_healed(mon
 
 
 def test_lasting_failure_of_the_query_is_not_blamed_on_the_stack(monkeypatch):
-    split = importlib.import_module("suites.partitions.split")
+    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     answer_queries(monkeypatch, "autoheal", MagicMock(side_effect=ToolFailed("the engine does not answer")))
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: True)
@@ -104,7 +104,7 @@ def test_lasting_failure_of_the_query_is_not_blamed_on_the_stack(monkeypatch):
 
 @pytest.mark.parametrize("is_healthy", [True, False])
 def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_healthy):
-    split = importlib.import_module("suites.partitions.split")
+    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()
     answer_queries(monkeypatch, "ignore")
@@ -130,7 +130,7 @@ def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_hea
     ],
 )
 def test_wait_for_a_rejoin_ends_once_it_cannot_succeed(monkeypatch, strategy, joined_peers, state, ends_early):
-    split = importlib.import_module("suites.partitions.split")
+    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     clock = FakeClock(stride=2)
     clock.install(monkeypatch)
     world = World()

@@ -38,7 +38,7 @@ def load_module():
     ],
 )
 def test_a_late_return_fails_unless_the_machine_is_slow(load_module, connected_after, back_after, at_brokers, outcomes):
-    verdicts = load_module("suites.resources.storm").check_reconnection(
+    verdicts = load_module("pytest_rmqha.probes.clients.storm").check_reconnection(
         "lb2", back_after, seconds(10), listed=at_brokers, baseline=connected_after, error=""
     )
 
@@ -47,7 +47,7 @@ def test_a_late_return_fails_unless_the_machine_is_slow(load_module, connected_a
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_only_established_sessions_to_the_vip_are_counted(load_module):
-    count_sessions = load_module("suites.resources.storm").count_sessions
+    count_sessions = load_module("pytest_rmqha.probes.clients.storm").count_sessions
     balancer = SimpleNamespace(run=lambda *command: subprocess.check_output(command, text=True))
     with socket.create_server(("127.0.0.1", 0)) as listener:
         stage = make_stage(services=Services(amqp_at_vip=ServiceEndpoint(listener.getsockname()[1])))
@@ -58,7 +58,7 @@ def test_only_established_sessions_to_the_vip_are_counted(load_module):
 
 
 def test_error_names_the_line_that_limits_the_clients(load_module, monkeypatch, tmp_path):
-    storm = load_module("suites.resources.storm")
+    storm = load_module("pytest_rmqha.probes.clients.storm")
     folder, line = write_limited_folder(tmp_path, 500)
     limits = read_client_limits(open_workspace(tmp_path / "copy", "--config", folder, "--version", "4.3").files)
     monkeypatch.setattr(storm, "count_listed", lambda *_: 498)

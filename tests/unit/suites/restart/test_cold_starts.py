@@ -21,7 +21,7 @@ def fake_clock() -> FakeClock:
 def experiment(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Any:
     experiment = importlib.import_module("suites.restart.durability")
     monkeypatch.setattr(
-        "suites.shared.waits.matches_in_time",
+        "pytest_rmqha.probes.waits.matches_in_time",
         functools.partial(matches_in_time, clock=fake_clock.now, sleep=fake_clock.sleep),
     )
     return experiment

@@ -14,7 +14,7 @@ from pytest_rmqha.agreement.reader import read_agreement
 from pytest_rmqha.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.base import clock
 from pytest_rmqha.checkers.messages.delivery import LOSS
-from pytest_rmqha.checkers.verdict import HOOKS, install_hook, judge, recording
+from pytest_rmqha.checkers.verdict import judge, recording
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.fault import Fault
@@ -51,7 +51,7 @@ class FakeDisks:
 
 
 def import_experiment(name):
-    return importlib.import_module(f"suites.restart.{name}")
+    return importlib.import_module(f"pytest_rmqha.probes.power_cuts.{name}")
 
 
 def make_point(seconds, pattern="^log$", vhost=""):
@@ -98,11 +98,10 @@ def judge_loss(stage, observation):
     """Return the scenario's verdicts, after the agreement has seen them."""
     agreement = AgreementTerms(recovery_points=stage.recovery_points)
     with (
-        install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, ["G20"], verdict, date.min)),
-        recording() as verdicts,
+        recording(accept=lambda verdict: apply_deviations(agreement, ["G20"], verdict, date.min)) as verdicts,
         contextlib.suppress(InvariantNotUpheld, NoVerdict),
     ):
-        judge(*import_experiment("power_cut_loss").check_loss(stage, observation))
+        judge(*import_experiment("loss").check_loss(stage, observation))
     return verdicts
 
 

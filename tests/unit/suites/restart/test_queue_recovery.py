@@ -1,6 +1,5 @@
 """After a restart the queues get the limit for a cold start once, and no later wait is spent on a silent one."""
 
-import importlib
 from unittest.mock import Mock
 
 import pytest
@@ -8,6 +7,7 @@ import pytest
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
+from pytest_rmqha.probes.queues.queue_recovery import recovering_queues
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage, stub
 
@@ -50,7 +50,7 @@ class Restart:
         return 0, 0
 
     def run(self, error=None):
-        with importlib.import_module("suites.restart.queue_recovery").recovering_queues(self.stage):
+        with recovering_queues(self.stage):
             self.stage.timeline.add(EventKind.FAULT_HEALED, "restart", took=0)
             if error:
                 raise error

@@ -45,7 +45,7 @@ def world() -> World:
 def test_broker_that_logs_a_failed_boot_after_waiting_has_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS, WAITS, *FAILED, WAITS]
 
-    observation = experiment("suites.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
+    observation = experiment("pytest_rmqha.probes.brokers.start_alone").watch_failing_boot(world.nodes[0], 100.0)
 
     assert (observation.tries, observation.logged_failure, observation.served) == (2, True, frozenset())
     assert "waited 2 times, logged why its boot failed, and accepted clients on no port" in str(observation)
@@ -54,7 +54,7 @@ def test_broker_that_logs_a_failed_boot_after_waiting_has_given_up(experiment: A
 def test_a_broker_that_goes_on_waiting_has_not_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS]
 
-    observation = experiment("suites.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
+    observation = experiment("pytest_rmqha.probes.brokers.start_alone").watch_failing_boot(world.nodes[0], 100.0)
 
     assert (observation.tries, observation.logged_failure) == (1, False)
     assert observation.lasted == pytest.approx(90, abs=1)
@@ -64,7 +64,9 @@ def test_broker_whose_container_has_exited_is_judged_by_its_log(experiment: Any,
     world.containers.states["rmq1"] = "exited"
     world.containers.lines["rmq1"] = [WAITS, *FAILED]
 
-    assert experiment("suites.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0).logged_failure
+    assert (
+        experiment("pytest_rmqha.probes.brokers.start_alone").watch_failing_boot(world.nodes[0], 100.0).logged_failure
+    )
 
 
 def test_boot_is_interrupted_as_soon_as_it_reaches_the_step(experiment: Any, world: World) -> None:

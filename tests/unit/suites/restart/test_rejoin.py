@@ -24,7 +24,7 @@ class Watched:
     """
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
-        self.experiment = importlib.import_module("suites.restart.start_alone")
+        self.experiment = importlib.import_module("pytest_rmqha.probes.brokers.start_alone")
         self.clock = FakeClock()
         self.ports: list[tuple[float, frozenset[int] | None]] = [(0, CLUSTER)]
         self.waits = float("inf")

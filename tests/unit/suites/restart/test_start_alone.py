@@ -17,7 +17,7 @@ from tests.support.listening_ports import CLUSTER_PORTS, TCP_TABLE_HEADER, forma
 
 @pytest.fixture
 def experiment() -> Any:
-    return importlib.import_module("suites.restart.start_alone")
+    return importlib.import_module("pytest_rmqha.probes.brokers.start_alone")
 
 
 @pytest.fixture

@@ -91,7 +91,7 @@ def test_confirms_of_messages_that_were_already_sent_are_not_late(confirmed, is_
 @pytest.fixture
 def load_user_queues(monkeypatch):
     """Return a function that runs a ``UserBacklog``. It returns that, and the most messages for each queue by role."""
-    module = importlib.import_module("suites.shared.user_backlog")
+    module = importlib.import_module("pytest_rmqha.probes.queues.user_backlog")
 
     def run(*queues, agreed=None, confirmed=10**6):
         plan = make_plan(inventory(*queues))

@@ -25,7 +25,9 @@ def prepare():
         file = ConfigFile("definitions.json", Path("mine/definitions.json"), "", content, 0)
         files = SimpleNamespace(definitions=[file])
         stack = SimpleNamespace(suspects=lambda _: (), configuration=files, series=Series(series, may_mirror=False))
-        return importlib.import_module("suites.shared.queue_checks").QueueChecks(stack), Queue.from_api(entry)
+        return importlib.import_module("pytest_rmqha.probes.queues.queue_checks").QueueChecks(stack), Queue.from_api(
+            entry
+        )
 
     return make
 
@@ -65,7 +67,7 @@ def test_queue_that_no_file_declares_gets_the_change_too(prepare):
 
 def test_auto_delete_is_not_advised_on_as_a_limit(prepare):
     checks, queue = prepare("3.13", {"auto_delete": True})
-    loss = importlib.import_module("suites.shared.queue_checks").QueueLoss(checks.stack)
+    loss = importlib.import_module("pytest_rmqha.probes.queues.queue_checks").QueueLoss(checks.stack)
 
     (location,) = loss.locate_drops(queue, ["auto_delete"])
 

@@ -13,7 +13,7 @@ from tests.support.doubles.fakes import FakeClock
 @pytest.fixture
 def wait(monkeypatch):
     """Provide a wait for 3 s of stability, which passes the elapsed time to ``ask`` and returns it with the answer."""
-    module, fake_clock = importlib.import_module("suites.shared.waits"), FakeClock()
+    module, fake_clock = importlib.import_module("pytest_rmqha.probes.waits"), FakeClock()
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
     began, options = (
         fake_clock.at,

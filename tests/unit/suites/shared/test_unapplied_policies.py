@@ -39,7 +39,7 @@ def prepare(declared, applied, *others, series="4.3"):
     configuration = SimpleNamespace(definitions=[file])
     stack = SimpleNamespace(suspects=lambda _: (), configuration=configuration, series=Series(series))
     (target,) = make_plan(inventory(declared, *effective)).targets
-    return importlib.import_module("suites.shared.queue_checks").QueueChecks(stack), target
+    return importlib.import_module("pytest_rmqha.probes.queues.queue_checks").QueueChecks(stack), target
 
 
 def lose_messages(checks, target):

@@ -105,18 +105,18 @@ class Simulation:
 
 
 def survey_no_ports(_stage, within):
-    module = importlib.import_module("suites.general.ports.port_survey")
+    module = importlib.import_module("pytest_rmqha.probes.ports.port_survey")
     brokers = dict.fromkeys(BROKERS, SimpleNamespace(messaging_listeners={}))
     return module.PortSurvey(brokers=brokers, within=within, advertised=module.AdvertisedAddresses(), notes=[])
 
 
 @pytest.fixture
 def checks(monkeypatch):
-    monkeypatch.setattr("suites.general.ports.entry_ports.seconds", lambda _: seconds(0))
-    monkeypatch.setattr("suites.general.ports.entry_ports.WATCH_SELECTIVE_PORT", seconds(0))
-    monkeypatch.setattr("suites.general.ports.entry_ports.survey_ports", survey_no_ports)
-    monkeypatch.setattr("suites.shared.amqp_ports.NOTICED_WITHIN", seconds(0))
-    return importlib.import_module("suites.general.ports.certificates")
+    monkeypatch.setattr("suites.general.entry_ports.seconds", lambda _: seconds(0))
+    monkeypatch.setattr("suites.general.entry_ports.WATCH_SELECTIVE_PORT", seconds(0))
+    monkeypatch.setattr("suites.general.entry_ports.survey_ports", survey_no_ports)
+    monkeypatch.setattr("pytest_rmqha.probes.ports.amqp_ports.NOTICED_WITHIN", seconds(0))
+    return importlib.import_module("pytest_rmqha.probes.ports.certificates")
 
 
 def run(checks, stack):
@@ -228,7 +228,7 @@ def serve(tmp_path, monkeypatch):
 
 
 def judge_certificates(checks, stack):
-    ports = importlib.import_module("suites.general.ports.certificates").read_tls_ports(stack)
+    ports = importlib.import_module("pytest_rmqha.probes.ports.certificates").read_tls_ports(stack)
     return checks.check_certificates(ports, NOW), list(checks.list_certificate_notes(ports, NOW))
 
 
@@ -272,7 +272,7 @@ def test_brokers_file_stands_in_for_a_failed_handshake(checks, serve):
 
 @pytest.mark.parametrize(("haproxy", "applies"), [(MAIN, False), (MAIN + TLS.format(""), True)])
 def test_certificate_check_applies_only_with_a_tls_port(checks, serve, haproxy, applies):
-    certificates = importlib.import_module("suites.general.ports.certificates")
+    certificates = importlib.import_module("pytest_rmqha.probes.ports.certificates")
     ports = certificates.read_tls_ports(Simulation(haproxy))
 
     assert bool(certificates.explain_nothing_to_check(ports)) is not applies

@@ -35,7 +35,7 @@ ANSWERS = {
 
 @pytest.fixture
 def greetings():
-    return importlib.import_module("suites.general.ports.greetings")
+    return importlib.import_module("pytest_rmqha.probes.ports.greetings")
 
 
 @pytest.fixture

@@ -136,16 +136,16 @@ class Simulation:
 @pytest.fixture
 def run(monkeypatch):
     """Provide a function that runs the experiment, and returns its failed checks and its notes."""
-    monkeypatch.setattr("suites.general.ports.port_survey.WATCH_WITHOUT_FAULT", seconds(0))
-    monkeypatch.setattr("suites.shared.amqp_ports.NOTICED_WITHIN", seconds(0))
-    checks = importlib.import_module("suites.general.ports.port_survey")
-    experiment = importlib.import_module("suites.general.ports.entry_ports").try_ports_without_each_broker
+    monkeypatch.setattr("pytest_rmqha.probes.ports.port_survey.WATCH_WITHOUT_FAULT", seconds(0))
+    monkeypatch.setattr("pytest_rmqha.probes.ports.amqp_ports.NOTICED_WITHIN", seconds(0))
+    checks = importlib.import_module("pytest_rmqha.probes.ports.port_survey")
+    experiment = importlib.import_module("suites.general.entry_ports").try_ports_without_each_broker
 
     def run_experiment(stack):
         def greet(*arguments):
             return None if stack.answers(*arguments) else checks.GreetingFailure("closed", is_refused=stack.refuses)
 
-        monkeypatch.setattr("suites.general.ports.plugin_ports.greet", greet)
+        monkeypatch.setattr("pytest_rmqha.probes.ports.plugin_ports.greet", greet)
         monkeypatch.setattr(dialling, "probe", lambda *_: "refused" if stack.closes else "open")
         survey = experiment(stack.lease()).plugins
         verdicts = checks.check_survey(survey)

@@ -16,7 +16,7 @@ from tests.support.stages import make_stage
     ids=["overlapping", "a backlog may take long", "the older backlog is nearly due"],
 )
 def test_absences_overlap_unless_an_older_backlog_could_age(monkeypatch, left, are_available, backlog_at):
-    module = importlib.import_module("suites.general.queues.queue_leader_killed")
+    module = importlib.import_module("suites.general.queue_leader_killed")
     clock = FakeClock()
     clock.install(monkeypatch)
     began = clock.now()

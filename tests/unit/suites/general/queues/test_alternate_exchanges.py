@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.findings.verdict import Outcome
-from suites.general.queues.alternate_exchanges import check_alternates
+from pytest_rmqha.probes.definitions.alternate_exchanges import check_alternates
 from tests.support.inputs.definitions import exchange, export, inventory
 
 EVENTS = exchange("events", arguments={"alternate-exchange": "rest"})

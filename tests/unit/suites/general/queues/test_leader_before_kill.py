@@ -19,7 +19,7 @@ TIMEOUT = NoAnswer("ReadTimeout")
 @pytest.fixture
 def require_leader(monkeypatch):
     """Return a function that checks two queues against the broker's answers, and returns the number of requests."""
-    module = importlib.import_module("suites.general.queues.queue_leader_killed")
+    module = importlib.import_module("suites.general.queue_leader_killed")
     clock = FakeClock()
     monkeypatch.setattr(module, "await_match", partial(await_match, clock=clock.now, sleep=clock.sleep))
 

@@ -45,7 +45,7 @@ def prepare(*entries):
     stack = SimpleNamespace(
         suspects=lambda _: (), configuration=SimpleNamespace(definitions=[file]), series=Series("4.3")
     )
-    return importlib.import_module("suites.shared.queue_checks").QueueChecks(stack), make_plan(
+    return importlib.import_module("pytest_rmqha.probes.queues.queue_checks").QueueChecks(stack), make_plan(
         inventory(*entries)
     ).targets[0]
 
@@ -156,7 +156,7 @@ def test_limit_must_outlast_a_failover_under_the_stated_load(settings, load, lin
 def test_note_says_how_long_the_limit_lasts(limit, lasts):
     _, target = prepare(queue("q", max_length=limit))
 
-    (note,) = importlib.import_module("suites.shared.queue_checks").list_dropping_queues([target], Load())
+    (note,) = importlib.import_module("pytest_rmqha.probes.queues.queue_checks").list_dropping_queues([target], Load())
 
     assert (note.kind, note.names) == ("condition", ("queue q in vhost shop",))
     assert f"after {lasts} without consumers" in note.text
@@ -236,7 +236,7 @@ def test_overflow_setting_of_a_shovel_source_is_checked():
 
 def test_low_limit_of_a_shovel_source_is_listed_as_not_tested():
     _, target = prepare(queue("q", max_length=50))
-    list_coverage = importlib.import_module("suites.general.queues.full_queues").list_fill_coverage
+    list_coverage = importlib.import_module("pytest_rmqha.probes.definitions.full_queues").list_fill_coverage
 
     assert list(list_coverage([target], [], consumed=())) == []
     assert [note.kind for note in list_coverage([target], [], consumed={target.queue})] == ["not_tested"]

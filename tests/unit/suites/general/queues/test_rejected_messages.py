@@ -14,8 +14,8 @@ from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.probes import DeadLetter
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.queues.routing import Route
+from pytest_rmqha.probes.definitions import dead_letters
 from pytest_rmqha.rules.definitions.routes import RESERVED_EXCHANGE, UNBOUND_ROUTE
-from suites.general.queues import dead_letters
 from tests.support.inputs.definitions import bind, exchange, export, inventory, policy, queue
 from tests.support.stages import make_stage
 

@@ -48,7 +48,7 @@ class Broker:
 
 @pytest.fixture
 def publish():
-    routes = importlib.import_module("suites.general.queues.routes")
+    routes = importlib.import_module("pytest_rmqha.probes.definitions.routes")
 
     def run(entries, *brokers):
         results, notes = routes.publish_on_routes(make_stage(nodes=brokers), inventory(*entries))
@@ -59,7 +59,7 @@ def publish():
 
 
 def checks():
-    return importlib.import_module("suites.general.queues.routes")
+    return importlib.import_module("pytest_rmqha.probes.definitions.routes")
 
 
 def test_every_binding_and_alternate_exchange_has_a_route():

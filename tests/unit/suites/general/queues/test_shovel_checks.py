@@ -31,12 +31,12 @@ ALL = Bitmap.first(5)
 
 @pytest.fixture(autouse=True)
 def shovels():
-    return importlib.import_module("suites.general.queues.shovels")
+    return importlib.import_module("pytest_rmqha.probes.definitions.shovels")
 
 
 def check(**messages):
     history = History((Stream("s", "b", 5, **messages), Stream("t", "b", 5, confirmed=ALL, delivered=ALL)))
-    check_passages = importlib.import_module("suites.general.queues.shovel_load").check_passages
+    check_passages = importlib.import_module("pytest_rmqha.probes.definitions.shovel_load").check_passages
     return check_passages(history, dict(zip("st", PASSAGES, strict=True)), "today", [FILE])
 
 

@@ -1,0 +1,1 @@
+"""Probes of HAProxy: its health checks, its timers and its logs."""

@@ -1,0 +1,1 @@
+"""Probes of brokers that leave, boot and rejoin."""

@@ -1,0 +1,1 @@
+"""Probes of particular kinds of clients."""

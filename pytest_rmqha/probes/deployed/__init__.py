@@ -1,0 +1,1 @@
+"""Probes of what the clients of the deployed files would find after a change."""

@@ -1,0 +1,1 @@
+"""Probes of the ports that clients reach."""

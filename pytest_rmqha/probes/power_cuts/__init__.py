@@ -1,0 +1,1 @@
+"""Cuts the power under load, and judges what has survived."""

@@ -1,0 +1,1 @@
+"""Probes of queues under a fault: their leaders, replicas and messages."""

@@ -1,0 +1,1 @@
+"""Probes of keepalived and of the VIP's moves."""

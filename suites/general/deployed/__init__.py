@@ -1,1 +1,0 @@
-"""Tries on the broker what the clients of the deployed files do: the keys that they publish, and their rights."""

@@ -1,1 +1,0 @@
-"""Probes of the ports and certificates of the entry point."""

@@ -1,1 +1,0 @@
-"""Experiments on the user's own queues, routes and shovels."""

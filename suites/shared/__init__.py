@@ -1,1 +1,0 @@
-"""The waits, probes and loads that several subjects need."""

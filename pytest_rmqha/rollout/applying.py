@@ -19,11 +19,11 @@ from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.topology import HAPROXY
+from pytest_rmqha.probes.brokers.rolling_restart import await_quorum_without
 from pytest_rmqha.rollout.control import get_change
 from pytest_rmqha.rollout.step_checks import choose_situation
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start
 from pytest_rmqha.rollout.timers import MAX_HOLD, MIN_HOLD, time_step
-from pytest_rmqha.scenarios.rolling_restart import await_quorum_without
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.queue_load import QueueLoad
 from pytest_rmqha.stack.balancers import Balancer

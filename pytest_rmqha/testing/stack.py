@@ -27,7 +27,6 @@ from pytest_rmqha.model.protocols import RECONNECT_PAUSE, ArpCache, ClientWire
 from pytest_rmqha.model.topology import HAPROXY, ServiceEndpoint
 from pytest_rmqha.scenarios.experiment import Companion
 from pytest_rmqha.scenarios.leased_stack import require_disposable
-from pytest_rmqha.scenarios.rolling_restart import await_healthy, await_quorum_without
 from pytest_rmqha.stack.advertisements import AH_PROTOCOL, VRRP_PROTOCOL, match_advertisements
 from pytest_rmqha.stack.balancers import list_processes
 from pytest_rmqha.stack.cluster import format_ra_name

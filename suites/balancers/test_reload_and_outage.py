@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from pytest_rmqha.probes.brokers.rolling_restart import await_healthy
 from pytest_rmqha.probes.waits import count_confirmed, time_match
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
@@ -38,7 +39,6 @@ from pytest_rmqha.testing import (
     verify,
     with_grace,
 )
-from pytest_rmqha.testing.stack import await_healthy
 
 from .reload import Reload, reload_haproxy, require_reload
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
+from pytest_rmqha.probes.brokers.rolling_restart import await_healthy, await_quorum_without
 from pytest_rmqha.probes.queues.rebalance import await_spread, is_spread
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -23,7 +24,6 @@ from pytest_rmqha.testing import (
     seconds,
     stopped,
 )
-from pytest_rmqha.testing.stack import await_healthy, await_quorum_without
 
 pytestmark = [
     pytest.mark.rmq_requires("majority", "quorum"),

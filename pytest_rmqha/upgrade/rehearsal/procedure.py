@@ -19,11 +19,11 @@ from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.releases import upgrades
 from pytest_rmqha.model.releases.series import KHEPRI_FLAG
 from pytest_rmqha.model.releases.upgrade_steps import StepKind
+from pytest_rmqha.probes.brokers.rolling_restart import await_healthy
 from pytest_rmqha.results.runbook import RunbookStep
 from pytest_rmqha.rollout.steps import plan_replacement
 from pytest_rmqha.scenarios.checks import check, check_vip_stays
 from pytest_rmqha.scenarios.oracle import require
-from pytest_rmqha.scenarios.rolling_restart import await_healthy
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.queue_load import QueueLoad
 from pytest_rmqha.stack.features import list_pending, read_enabled, read_flags

@@ -26,15 +26,15 @@ def test_broker_that_a_majority_depends_on_is_not_stopped(module: Any) -> None:
     stage = make_stage(world, balancers=())
 
     with pytest.raises(InvariantNotUpheld, match="stopping rmq2 would leave a queue without a majority: q1"):
-        module("pytest_rmqha.scenarios.rolling_restart").await_quorum_without(stage, world.nodes[1])
+        module("pytest_rmqha.probes.brokers.rolling_restart").await_quorum_without(stage, world.nodes[1])
 
     world.containers.says = lambda *_: Answer(127)
-    module("pytest_rmqha.scenarios.rolling_restart").await_quorum_without(stage, world.nodes[1])
+    module("pytest_rmqha.probes.brokers.rolling_restart").await_quorum_without(stage, world.nodes[1])
     assert "rabbitmq-upgrade is not on the image's PATH" in world.timeline.events[-1].text
 
 
 def test_upgrade_does_not_continue_while_a_queue_lags(module: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    world, fake_clock, experiment = World(), FakeClock(stride=25), module("pytest_rmqha.scenarios.rolling_restart")
+    world, fake_clock, experiment = World(), FakeClock(stride=25), module("pytest_rmqha.probes.brokers.rolling_restart")
     names = world.names
     queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
     fake_clock.hold(monkeypatch, "stack.steady")

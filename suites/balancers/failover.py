@@ -15,11 +15,11 @@ from functools import partial
 
 from pytest_rmqha.probes.vip.stale_arp import GARP_DELAY, Announcements, expire_stale_entry, points_to
 from pytest_rmqha.probes.vip.takeover import (
-    await_preemption,
     await_takeover,
+    await_vip_to_settle,
 )
 from pytest_rmqha.probes.vip.vip_members import find_instances
-from pytest_rmqha.probes.vip.worst_moment import inject_at_worst_moment
+from pytest_rmqha.probes.vip.worst_moment import inject_after_sign_of_life
 from pytest_rmqha.probes.waits import await_stable, count_confirms
 from pytest_rmqha.testing import (
     Balancer,
@@ -58,9 +58,9 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
     """Keep a fault on the VIP's holder until a peer has taken over and serves the workload. Return the old holder."""
     holder = stage.vip.holder()
     with workload.running():
-        with inject_at_worst_moment(stage, make_fault(holder, stage.vip), holder, stage.vip):
+        with inject_after_sign_of_life(stage, make_fault(holder, stage.vip), holder, stage.vip):
             await_takeover(stage, workload, holder)
-        await_preemption(stage)
+        await_vip_to_settle(stage)
         workload.await_progress(within=seconds(15))
     return holder
 

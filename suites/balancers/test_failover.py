@@ -14,7 +14,7 @@ import pytest
 from pytest_rmqha.probes.balancers.detection import find_slowest_detections, list_non_amqp_servers
 from pytest_rmqha.probes.balancers.reaction import watch_survivors
 from pytest_rmqha.probes.balancers.slow_timers import note_pending_detection
-from pytest_rmqha.probes.vip.takeover import await_preemption, await_takeover, find_successor
+from pytest_rmqha.probes.vip.takeover import await_takeover, await_vip_to_settle, find_successor
 from pytest_rmqha.probes.vip.vip_members import list_untried_standbys
 from pytest_rmqha.probes.vip.vip_moves import (
     VipFailover,
@@ -24,7 +24,7 @@ from pytest_rmqha.probes.vip.vip_moves import (
     omit_fail_back,
     takeover_time,
 )
-from pytest_rmqha.probes.vip.worst_moment import inject_at_worst_moment
+from pytest_rmqha.probes.vip.worst_moment import inject_after_sign_of_life
 from pytest_rmqha.probes.waits import await_stable
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
@@ -135,7 +135,7 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_note):
     with workload.running():
         with rmq_stage.chaos.inject(keepalived_stopped(old_holder, rmq_stage.vip)):
             await_takeover(rmq_stage, workload, old_holder)
-        await_preemption(rmq_stage)
+        await_vip_to_settle(rmq_stage)
         workload.await_progress(within=seconds(15))
 
     rmq_note(*describe_preemption(rmq_stage, old_holder))
@@ -159,9 +159,9 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage):
 
     with workload.running():
         kill = balancer_host_killed(old_holder, rmq_stage.vip)
-        with inject_at_worst_moment(rmq_stage, kill, old_holder, rmq_stage.vip):
+        with inject_after_sign_of_life(rmq_stage, kill, old_holder, rmq_stage.vip):
             await_takeover(rmq_stage, workload, old_holder)
-        await_preemption(rmq_stage)
+        await_vip_to_settle(rmq_stage)
         workload.await_progress(within=seconds(15))
 
     judge_failover(rmq_stage, workload.history, old_holder)
@@ -724,10 +724,10 @@ def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_note):
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
     with workload.running():
-        with inject_at_worst_moment(rmq_stage, haproxy_frozen(holder, rmq_stage.vip), holder, rmq_stage.vip):
+        with inject_after_sign_of_life(rmq_stage, haproxy_frozen(holder, rmq_stage.vip), holder, rmq_stage.vip):
             if find_successor(rmq_stage, holder):
                 workload.await_progress(within=seconds(15))
-        await_preemption(rmq_stage)
+        await_vip_to_settle(rmq_stage)
         workload.await_progress(within=seconds(15))
 
     rmq_note(*describe_preemption(rmq_stage, holder))

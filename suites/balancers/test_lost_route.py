@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_rmqha.probes.balancers.reaction import SERVED_WITHIN, await_reaction
-from pytest_rmqha.probes.vip.takeover import await_preemption
+from pytest_rmqha.probes.vip.takeover import await_vip_to_settle
 from pytest_rmqha.probes.waits import note_cut_short
 from pytest_rmqha.testing import (
     Stage,
@@ -40,7 +40,7 @@ def test_clients_are_served_when_the_holder_reaches_no_broker(rmq_stage):
             tried.append(holder)
             with rmq_stage.chaos.inject(brokers_unreachable(holder, rmq_stage.vip, rmq_stage.cluster)):
                 is_served = await_service(rmq_stage, workload)
-            await_preemption(rmq_stage)
+            await_vip_to_settle(rmq_stage)
             workload.await_progress(within=seconds(30))
 
     symptoms = [Symptom.DEAD_BROKER if is_served else Symptom.CUT_OFF_PROXY, Symptom.DEAD_PROXY]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.probes.vip.takeover import await_preemption, await_takeover
+from pytest_rmqha.probes.vip.takeover import await_takeover, await_vip_to_settle
 from pytest_rmqha.testing import (
     History,
     NoVerdict,
@@ -41,7 +41,7 @@ def move_vip_and_await_heartbeats(stage: Stage) -> HeartbeatWaits:
         with stage.chaos.inject(keepalived_stopped(old_holder, stage.vip)):
             await_takeover(stage, workload, old_holder)
             record = stage.collect_ordinary_clients()
-        await_preemption(stage)
+        await_vip_to_settle(stage)
 
     if record is None or record.obstacle:
         raise NoVerdict("no ordinary clients were served before the VIP moved")

@@ -38,7 +38,7 @@ from pytest_rmqha.probes.vip.vip_members import (
     list_members,
     list_unwatched_vips,
 )
-from pytest_rmqha.probes.vip.worst_moment import inject_at_worst_moment
+from pytest_rmqha.probes.vip.worst_moment import inject_after_sign_of_life
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,
@@ -307,7 +307,7 @@ class VipRound:
 
     def _fail_over(self, fault: Fault, how: TakeoverCause, failed: Balancer, vips: Sequence[Vip]) -> None:
         """Keep the fault on ``failed`` until others hold these VIPs and serve the clients, or the time is up."""
-        with inject_at_worst_moment(self.stage, fault, failed, self.vip):
+        with inject_after_sign_of_life(self.stage, fault, failed, self.vip):
             with self.stage.timeline.waiting("the VIP to be taken over"):
                 takeovers = [_await_takeover(self.stage, vip, how, failed) for vip in vips]
             self._next_fault_at = clock.now() + BETWEEN_FAULTS

@@ -17,7 +17,7 @@ from pytest_rmqha.probes.balancers.detection import (
     find_slowest_detections,
     list_messaging_servers,
     list_non_amqp_servers,
-    omit_misrouted,
+    omit_attempts_routed_to_victim,
 )
 from pytest_rmqha.probes.balancers.reaction import await_lasting_service
 from pytest_rmqha.probes.balancers.slow_timers import await_late_detection
@@ -171,7 +171,7 @@ class LeaderLoad:
             clients_on_victim=self._clients_on_victim,
             flood_unanswered=self._burst_unanswered,
             unreplicated_counts=self._unreplicated_counts,
-            history=omit_misrouted(stage, history),
+            history=omit_attempts_routed_to_victim(stage, history),
             misrouted=find_misrouted(stage, history),
             plugin_ports_detection=find_slowest_detections(stage, servers.plugins, plugin_delays),
             other_ports_detection=find_slowest_detections(stage, servers.others, other_delays),

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from pytest_rmqha.probes.balancers.detection import check_misrouted, omit_misrouted
+from pytest_rmqha.probes.balancers.detection import check_misrouted, omit_attempts_routed_to_victim
 from pytest_rmqha.probes.balancers.reaction import await_lasting_service
 from pytest_rmqha.probes.events import find_injection_time, require_graceful_stops
 from pytest_rmqha.probes.queues import unreplicated_queues as plain
@@ -118,7 +118,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage):
         failover = await_failover(rmq_stage.cluster, victim, in_sync)
         await_lasting_service(rmq_stage, workload, since=clock.now())
 
-    history = omit_misrouted(rmq_stage, workload.history)
+    history = omit_attempts_routed_to_victim(rmq_stage, workload.history)
     judge(*check_new_leaders(failover, rmq_stage.series, ends="shutdown"))
     rmq_stage.verify_service(history)
     require_graceful_stops(rmq_stage.events)

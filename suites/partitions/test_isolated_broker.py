@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.probes.balancers.detection import omit_misrouted
+from pytest_rmqha.probes.balancers.detection import omit_attempts_routed_to_victim
 from pytest_rmqha.probes.balancers.reaction import await_lasting_service
 from pytest_rmqha.probes.brokers.split import SplitRepair, check_no_repair
 from pytest_rmqha.probes.events import find_injection_time
@@ -184,7 +184,7 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
             others_answered = all(node.answers() for node in others)
 
     judge_minority_pause(paused_after, others_answered, rmq_stage.limit("noticed"), rmq_stage.diagnose, repair.reason)
-    history = omit_misrouted(rmq_stage, workload.history)
+    history = omit_attempts_routed_to_victim(rmq_stage, workload.history)
     if has_paused:
         rmq_stage.verify_service(history, every_connection=True)
     else:  # chance decides which clients reach the broker, and they wait until the cut ends

@@ -83,10 +83,11 @@ def find_misrouted(stage: Stage, history: History) -> tuple[Connect, ...]:
     return tuple(attempt for attempt in failed if attempt.at < down_at)
 
 
-def omit_misrouted(stage: Stage, history: History) -> History:
-    """Return the history without those attempts, which N5 judges, if their client was served while the broker was UP.
+def omit_attempts_routed_to_victim(stage: Stage, history: History) -> History:
+    """Return the history without the connection attempts that failed while the dead broker was UP. N5 judges those.
 
-    If connections have failed for longer than the timers of the health checks explain, they all stay in the history.
+    An attempt stays unless its client was served while the broker was still UP. If connections have failed for longer
+    than the timers of the health checks explain, they all stay.
     """
     misrouted = find_misrouted(stage, history)
     if not misrouted:

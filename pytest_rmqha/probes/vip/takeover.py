@@ -81,7 +81,7 @@ def await_takeover(stage: Stage, workload: Workload, former: Balancer) -> None:
             workload.await_progress(within=seconds(15))
 
 
-def await_preemption(stage: Stage) -> None:
+def await_vip_to_settle(stage: Stage) -> None:
     """Keep the load running until keepalived leaves the VIP in place, so that every run sees the same moves."""
     await_fail_back(stage, stage.vip)
     if max(stage.vip.election_times.values(), default=0.0) <= LONGEST_WATCH:  # otherwise the lease waits for it

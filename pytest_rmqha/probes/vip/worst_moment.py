@@ -35,8 +35,8 @@ COMMAND_START = 10.0  # seconds that a busy machine may need to start a command
 
 
 @contextmanager
-def inject_at_worst_moment(stage: Stage, fault: Fault, holder: Balancer, vip: Vip) -> Iterator[Fault]:
-    """Do what ``stage.chaos.inject`` does with a fault of the holder, but first wait for its worst moment."""
+def inject_after_sign_of_life(stage: Stage, fault: Fault, holder: Balancer, vip: Vip) -> Iterator[Fault]:
+    """Inject a fault of the holder like ``stage.chaos.inject``, but just after its next check or advertisement."""
 
     def aim(_: Fault) -> None:
         if FaultKind.HAPROXY in fault.kinds:

@@ -133,7 +133,7 @@ def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiment
     detection = experiments("pytest_rmqha.probes.balancers.detection")
     mark_down(down_after)
 
-    history = detection.omit_misrouted(stage, probe(fails_until=down_after))
+    history = detection.omit_attempts_routed_to_victim(stage, probe(fails_until=down_after))
     misrouted = detection.find_misrouted(stage, probe(fails_until=down_after))
     (verdict,) = detection.check_misrouted(misrouted, {"lb1": 15}, seconds(15), lambda _symptom: None)
 
@@ -149,7 +149,9 @@ def test_failures_that_the_timers_do_not_explain_stay_in_the_history(experiments
         mark_down(down_after)
     history = probe(fails_until=30)
 
-    assert experiments("pytest_rmqha.probes.balancers.detection").omit_misrouted(stage, history) == history
+    assert (
+        experiments("pytest_rmqha.probes.balancers.detection").omit_attempts_routed_to_victim(stage, history) == history
+    )
 
 
 def list_ports_on_page(stage, **ports):
@@ -187,7 +189,9 @@ def test_slow_check_of_the_management_port_excuses_no_failed_connection(experime
     mark_down(30)
     history = probe(fails_until=30)
 
-    assert experiments("pytest_rmqha.probes.balancers.detection").omit_misrouted(stage, history) == history
+    assert (
+        experiments("pytest_rmqha.probes.balancers.detection").omit_attempts_routed_to_victim(stage, history) == history
+    )
 
 
 @pytest.mark.parametrize(("tracked", "expected"), [("web/rmq1", 15), ("relay", 15), ("rmq1", 11)])

@@ -77,7 +77,7 @@ class Pair:
             is_gone=lambda: not active,
         )
         worst_moment = importlib.import_module("pytest_rmqha.probes.vip.worst_moment")
-        with worst_moment.inject_at_worst_moment(self.stage, fault, self.holder, self.vip):
+        with worst_moment.inject_after_sign_of_life(self.stage, fault, self.holder, self.vip):
             (injected_at,) = active
             assert self.stage.chaos.on_strike == []
         assert not active

@@ -10,7 +10,7 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
 
 CONFIRMED_AT = 100.0
-SUMMARIES = ("omit_misrouted", "find_misrouted", "_find_disconnected", "read_exports", "find_stream")
+SUMMARIES = ("omit_attempts_routed_to_victim", "find_misrouted", "_find_disconnected", "read_exports", "find_stream")
 
 
 @pytest.fixture

@@ -57,8 +57,31 @@ FEATURES = {
             ),
         ),
         options=("upgrade_to",),
+        names={
+            "format_upgrade_header": "pytest_rmqha.upgrade.header",
+            "view_upgrade": "pytest_rmqha.upgrade.report.view",
+            "format_finding": "pytest_rmqha.upgrade.report.view",
+            "format_upgrade_blocks": "pytest_rmqha.upgrade.report.terminal",
+            "add_upgrade_conclusion": "pytest_rmqha.upgrade.report.terminal",
+            "format_upgrade_markdown": "pytest_rmqha.upgrade.report.markdown",
+            "format_runbook_markdown": "pytest_rmqha.upgrade.report.markdown",
+            "list_step_properties": "pytest_rmqha.upgrade.report.step",
+            "tabulate_step": "pytest_rmqha.upgrade.report.step",
+        },
     ),
     "rollout": Feature(options=("rollout",)),
+    "application": Feature(
+        options=("app",),
+        names={
+            "Application": "pytest_rmqha.stack.applications.application",
+            "start_application": "pytest_rmqha.application.starting",
+            "read_application": "pytest_rmqha.application.compose_file",
+            "format_application": "pytest_rmqha.application.description",
+            "list_application_images": "pytest_rmqha.application.preparation",
+            "name_application_images": "pytest_rmqha.application.preparation",
+            "require_application_images": "pytest_rmqha.application.preparation",
+        },
+    ),
     "servers": Feature(
         commands=(
             Command(
@@ -82,7 +105,11 @@ FEATURES = {
             Command(name="clean", module="pytest_rmqha.servers.commands.clean"),
         ),
         options=("servers",),
-        names={"SERVERS_BACKEND": "pytest_rmqha.servers.choice"},
+        names={
+            "SERVERS_BACKEND": "pytest_rmqha.servers.choice",
+            "format_servers_block": "pytest_rmqha.servers.report.audit",
+            "add_servers_to_allure": "pytest_rmqha.servers.report.audit",
+        },
     ),
     "campaign": Feature(
         commands=(
@@ -94,11 +121,9 @@ FEATURES = {
             ),
         ),
         options=("replay",),
-    ),
-    "application": Feature(
         names={
-            "Application": "pytest_rmqha.stack.applications.application",
-            "start_application": "pytest_rmqha.application.starting",
+            "sum_coverage": "pytest_rmqha.campaign.report.coverage",
+            "format_campaign_block": "pytest_rmqha.campaign.report.coverage",
         },
     ),
 }

@@ -11,10 +11,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from pytest_rmqha.backends.containers.application import PREFIX, choose_vhost, require_images
+from pytest_rmqha.application.compose_file import read_application
+from pytest_rmqha.application.log_follower import LogFollower
+from pytest_rmqha.application.preparation import PREFIX, choose_vhost, require_application_images
 from pytest_rmqha.backends.containers.docker.compose import ComposeProject
 from pytest_rmqha.backends.containers.docker.engine import as_tool_failure
-from pytest_rmqha.backends.containers.docker.log_follower import LogFollower
 from pytest_rmqha.backends.containers.images.compose_builds import build_images
 from pytest_rmqha.backends.containers.members import project
 from pytest_rmqha.backends.containers.members.member_setup import list_copies, read_owner
@@ -26,7 +27,6 @@ from pytest_rmqha.backends.containers.startup.definitions import copy_vhost
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.topology import HostSpec
 from pytest_rmqha.stack.applications.activity import USER_PREFIX
@@ -55,7 +55,7 @@ class RunningContainers:
         learn([self._password])
         self._entry_addresses = stack.front.split(",")
         self._file = read_application(file, self._list_variables)
-        require_images(self._file)
+        require_application_images(self._file)
         self.judged = self._file.judged
         self.notes = self._file.notes
         self.ledger = OutputLedger(self._file.patterns)

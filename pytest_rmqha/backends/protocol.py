@@ -156,9 +156,6 @@ class Backend(Protocol):
     def validate_files(self, files: Configuration, /) -> None:
         """Refuse a configuration that cannot be tested, as far as the files alone show."""
 
-    def validate_application(self, file: Path, files: Configuration, /) -> None:
-        """Refuse the ``--rmq-app`` file unless the back end can run it against this configuration."""
-
     def validate_machine(self, settings: Settings, topology: Topology, /) -> None:
         """Refuse a run for which the container engine and its images, or the servers, are not ready."""
 

@@ -15,10 +15,9 @@ from pytest_rmqha.backends.common.upgrade_files import derive_settings, load_fil
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
-from pytest_rmqha.importers.common.cluster_state import has_stock_brokers, refuse_unknown_flags
 from pytest_rmqha.importers.describe import Description, describe
 from pytest_rmqha.model.findings.difference import Difference
-from pytest_rmqha.model.findings.finding import Finding, refuse
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.objectives import Objectives
@@ -70,6 +69,7 @@ class Inputs:
     day: date
     """The day on which the run started, which decides whether an entry of the agreement has expired."""
     new_config: NewConfig | None = None
+    """The corrected files of an upgrade, if there are any. Its feature sets this."""
     upgrade_blockers: tuple[UpgradeBlocker, ...] = ()
     """What the files show will stop the upgrade, if there is one. Its feature sets this."""
     rollout: RolloutForecast = RolloutForecast()
@@ -138,7 +138,7 @@ class Inputs:
     @cached_property
     def static_findings(self) -> tuple[Finding, ...]:
         """The errors and warnings of the static checks, without the defects and risks."""
-        return _check_files(self.files, self.settings)
+        return check_files(self.files, self.settings)
 
     @cached_property
     def file_verdicts(self) -> tuple[tuple[Trait, Verdict], ...]:
@@ -179,7 +179,7 @@ class Inputs:
 def read_inputs(
     requested: Settings, read_topology: Callable[[], Topology], known_ids: Collection[str], day: date
 ) -> Inputs:
-    """Read the agreement, topology, configuration and application. Raise UserInputError for a mistake.
+    """Read the agreement, topology and configuration. Raise UserInputError for a mistake.
 
     ``read_topology`` may connect to servers, so the files that need no topology are checked before it is called.
     ``known_ids`` are the scenarios that the agreement may name.
@@ -194,26 +194,10 @@ def read_inputs(
     settings = backend.resolve_series(requested, topology)
     files = load_configuration(settings, topology)
     backend.validate_files(files)
-    new_config = _read_new_config(settings, files) if settings.new_config is not None else None
-    if settings.app is not None:
-        backend.validate_application(settings.app, files)
-    return Inputs(settings=settings, topology=topology, files=files, agreement=terms, day=day, new_config=new_config)
+    return Inputs(settings=settings, topology=topology, files=files, agreement=terms, day=day)
 
 
-def _read_new_config(settings: Settings, current: Configuration) -> NewConfig:
-    """Raise UserInputError if a run of the new files alone would be refused."""
-    # The target is unknown until its image is on the engine.
-    series = settings.upgrade_steps[-1].after if settings.upgrade_steps else settings.series
-    files = load_files_for(settings, current, series)
-    get_backend(settings).validate_files(files)
-    if not settings.image and has_stock_brokers(files.deployment):
-        refuse_unknown_flags(files.deployment)
-    findings = _check_files(files, derive_settings(settings, series))
-    refuse(findings)
-    return NewConfig(files, findings)
-
-
-def _check_files(files: Configuration, settings: Settings) -> tuple[Finding, ...]:
+def check_files(files: Configuration, settings: Settings) -> tuple[Finding, ...]:
     """Return the findings of the static checks on the user's files. The programs' own checks need Docker."""
     if not files.own:
         return ()

@@ -828,6 +828,15 @@ class Manifest(StackIdentity):
         return ""
 
     @property
+    def has_upgrade(self) -> bool:
+        return any(record.upgrade for record in self.scenarios)
+
+    @property
+    def has_campaign(self) -> bool:
+        """Whether it has the result of a campaign or a replay."""
+        return any(record.campaign for record in self.scenarios)
+
+    @property
     def needs_cleaning(self) -> bool:
         """Whether the run was on servers, and no final audit has shown that it left nothing there."""
         if self.servers is None:

@@ -11,9 +11,6 @@ from pytest_rmqha.deployment.deployment import Storage
 from pytest_rmqha.model.releases import parse_release
 from pytest_rmqha.model.releases.breaking_changes import RehearsalCheck
 
-SCRIPT_NAME = "upgrade.sh"
-"""The script that a rehearsal saves in the run's folder."""
-
 
 class UpgradeImpact(StrEnum):
     """What a finding means for the upgrade, the most severe first. The values are stored."""

@@ -73,10 +73,6 @@ def validate_files(files: Configuration, problems: Problems | None = None) -> No
     problems.raise_if_any()
 
 
-def validate_application(_file: Path, _files: Configuration) -> None:
-    raise UserInputError("--rmq-app", "servers", "a copy", "omit it")
-
-
 def validate_machine(settings: Settings, topology: Topology) -> None:
     """Raise UserInputError unless the run has consent and the servers are fit for it. Nothing is changed."""
     if settings.confirm is not None:

@@ -25,6 +25,7 @@ from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.upgrade.blockers import predict_blockers
 from pytest_rmqha.upgrade.control import UpgradeControl
 from pytest_rmqha.upgrade.inspection.alert_rules import read_alert_rules
+from pytest_rmqha.upgrade.new_config import read_new_config
 from pytest_rmqha.upgrade.script.saving import complete_script
 
 if TYPE_CHECKING:
@@ -35,10 +36,12 @@ NOT_UPGRADED = Reason("runs on the upgraded cluster, but the upgrade did not get
 
 @pytest.hookimpl(wrapper=True)
 def pytest_rmqha_read_inputs(config: pytest.Config) -> Generator[None, Inputs, Inputs]:
-    """Refuse unusable alert rules, and add what the files show will stop the upgrade."""
+    """Refuse unusable alert rules, and add the new files and what the files show will stop the upgrade."""
     if alerts := config.stash[SETTINGS].alerts:
         read_alert_rules(alerts)
     inputs = yield
+    if inputs.settings.new_config is not None:
+        inputs = replace(inputs, new_config=read_new_config(inputs.settings, inputs.files))
 
     steps = inputs.settings.upgrade_steps
     if not steps:  # the target is unknown until its image is on the engine

@@ -12,11 +12,7 @@ from pytest_rmqha.backends.common.replaced_releases import is_broker_replaced
 from pytest_rmqha.errors import DiagnosedError, HarnessError, UserInputError
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
 from pytest_rmqha.model.releases.upgrade_steps import StepKind
-from pytest_rmqha.plugin.runtest.notes import (
-    add_notes,
-    add_runbook,
-    add_upgrade_step,
-)
+from pytest_rmqha.plugin.runtest.notes import UPGRADE_STEP, add_notes, add_runbook
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import INPUTS, SETTINGS, TOPOLOGY
 from pytest_rmqha.scenarios.stage import Stage
@@ -63,7 +59,7 @@ def record_upgrade_step(item: pytest.Item, rehearsal: Rehearsal, step_index: int
         steps = [other.step for other in rehearsal.records]
         inputs = item.config.stash[INPUTS]
         report = add_checklist(report, inputs.files, inputs.corrected_files, steps, completed)
-    add_upgrade_step(item, report)
+    item.stash[UPGRADE_STEP] = report
     if orchestrator := item.config.stash[TOPOLOGY].orchestrator:
         untested = f"the way in which {orchestrator} replaces the brokers, so there is no upgrade.sh"
         add_notes(item, Note(NOT_TESTED, untested))

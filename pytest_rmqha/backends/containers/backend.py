@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pytest_rmqha import features
 from pytest_rmqha.agreement.reader import read_load
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.common.files import (
@@ -34,7 +35,6 @@ from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.importers.common.cluster_state import has_stock_brokers, refuse_unknown_flags
 from pytest_rmqha.importers.compose.images.broker_image import is_official, read_version
 from pytest_rmqha.model.findings.difference import Difference
@@ -192,23 +192,15 @@ def validate_files(files: Configuration, problems: Problems | None = None) -> No
     problems.raise_if_any()
 
 
-def validate_application(file: Path, files: Configuration) -> None:
-    """Raise UserInputError unless the application's file is usable, and it is clear which vhost it belongs to."""
-    from pytest_rmqha.backends.containers import application
-
-    application.choose_vhost(read_application(file), files)
-
-
 def validate_machine(settings: Settings, topology: Topology) -> None:
     """Raise UserInputError unless the reports folder, the engine and the images are usable. Nothing is changed."""
-    from pytest_rmqha.backends.containers import application
-
     refuse_unwritable(settings.reports)
     engine_check.require_engine()
     require_images(settings, topology)
     next_version.require_upgrade_images(settings, import_deployment(settings, topology).software)
     if settings.app is not None:
-        application.require_images(read_application(settings.app))
+        application = features.load("read_application")(settings.app)
+        features.load("require_application_images")(application)
 
 
 def measure_machine() -> MachineSize | None:

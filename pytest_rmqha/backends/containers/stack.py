@@ -9,8 +9,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from pytest_rmqha import features
 from pytest_rmqha.backends import machine
-from pytest_rmqha.backends.containers import application, kept, variants
+from pytest_rmqha.backends.containers import kept, variants
 from pytest_rmqha.backends.containers.differences.balancer_notes import list_host_risks
 from pytest_rmqha.backends.containers.differences.unset_variables import (
     excusing_start,
@@ -36,7 +37,6 @@ from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.model.findings.finding import Finding, refuse
 from pytest_rmqha.results.runs.records import Facts
 from pytest_rmqha.rules.engine.stack_check import check_importable
@@ -105,9 +105,8 @@ class Stack(Parts):
         """Return the manifest entries: bring-up times, versions, and the images of the stack and the application."""
         application_tags = {}
         if app:
-            for name, service in read_application(app).services.items():
-                if service.build is None:
-                    application_tags[application.PREFIX + name] = service.image
+            application = features.load("read_application")(app)
+            application_tags = features.load("name_application_images")(application)
 
         images = dict(self.engine.image_digests())
         for name, tag in application_tags.items():

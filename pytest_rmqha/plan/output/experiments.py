@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 
-from pytest_rmqha.base.text.escaping import escape
-from pytest_rmqha.base.text.short_paths import shorten_path
+from pytest_rmqha import features
 from pytest_rmqha.base.text.text_layout import get_width, wrap
-from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.releases.scenarios import describe_expectations
 from pytest_rmqha.plan.plan import Plan
@@ -29,7 +26,7 @@ def format_experiments(plan: Plan, *, verbose: bool) -> list[str]:
     if not experiments:
         return []
     tests_per_id = _count_tests_per_id(experiments)
-    lines = list(format_application(plan.settings.app)) if plan.settings.app else []
+    lines = list(features.load("format_application")(plan.settings.app)) if plan.settings.app else []
     if verbose:
         gate_settings = plan.inputs.gate_settings if plan.inputs else plan.settings
         for number, experiment in enumerate(experiments, 1):
@@ -70,26 +67,6 @@ def _count_tests_per_id(experiments: Sequence[ExperimentGroup]) -> Counter[str]:
     for experiment in experiments:
         counts.update(scenario.id for scenario in experiment.scenarios)
     return counts
-
-
-def format_application(file: Path) -> Iterator[str]:
-    return map(escape, _describe_application(file))
-
-
-def _describe_application(file: Path) -> Iterator[str]:
-    application = read_application(file)
-    yield f"application {shorten_path(file)}"
-    for name, service in application.services.items():
-        logged = " and ".join(kind for kind in ("sent", "received") if (name, kind) in application.patterns)
-        role = "judged" if name in application.judged else "runs, but is not judged"
-        image = "built from its Dockerfile" if service.build else service.image
-        line = f"    {name} ({image}): {role}"
-        if logged:
-            line += f"; logs the ids that it has {logged}"
-        yield line
-    if not application.patterns:
-        yield "    message loss is not measured without the labels rmqha.sent and rmqha.received"
-    yield from (f"    {note}" for note in application.notes)
 
 
 def _format_heading(number: int, experiment: ExperimentGroup, duration: Estimate) -> Iterator[str]:

@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import NamedTuple
 
+from pytest_rmqha import features
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.text_layout import wrap_all, wrap_items
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.releases.scenarios import describe_test
 from pytest_rmqha.plan.forecast import Forecast
-from pytest_rmqha.plan.output.experiments import format_application
 from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.plan.selection.experiments import ExperimentGroup
 from pytest_rmqha.report.terminal.findings import format_problems
@@ -68,7 +68,7 @@ def format_short_plan(plan: Plan, forecast: Forecast, width: int) -> list[str]:
         forecast.findings, verbose=False, folder=plan.settings.own_files, replacements=forecast.replacements
     )
     if plan.settings.app:
-        lines += format_application(plan.settings.app)
+        lines += features.load("format_application")(plan.settings.app)
     if lines:
         lines.append("")
     lines += [*format_faults(name_faults(plan).values(), width), ""]

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
+from pytest_rmqha import features
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import recorder
@@ -16,12 +17,10 @@ from pytest_rmqha.report.allure import allure
 from pytest_rmqha.report.html import content, manual
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.report.wording.caveats import describe_audit
-from pytest_rmqha.report.wording.upgrade.result import STEP_HEADS, format_step_row
-from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport, name_outcome
+from pytest_rmqha.results.model import FaultOutage, ScenarioRecord
 from pytest_rmqha.results.verdict.problems import collect_test_problems
 from pytest_rmqha.results.verdict.repairs import mark_faults
-from pytest_rmqha.results.verdict.upgrade import JudgedStep, list_repeating_checks, omit_upgrade_findings
+from pytest_rmqha.results.verdict.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, CHAPTERS
 
 
@@ -61,38 +60,21 @@ def finish(item: pytest.Item, record: ScenarioRecord) -> None:
 
 
 def describe_stack(config: pytest.Config, *, is_final: bool = False) -> None:
-    """Write the environment. The changes to servers are attached once they are final, to the stack's teardown."""
+    """Write the environment. It ``is_final`` once the stack has been torn down."""
     facts = dict(config.stash[RUN].facts["stack"])
     settings = config.stash[SETTINGS]
     if settings.upgrade_first and settings.upgrade_steps:
         target = settings.upgrade_steps[-1].after.version
         facts["upgrade"] = f"these are the initial versions; the scenarios after the upgrade run on RabbitMQ {target}"
-    if servers := config.stash[RUN].facts.get("servers"):
-        audit = describe_audit(LANGUAGES["en"], recorder.build_manifest(config, (), None))
-        facts |= {"tested": f"the servers of the cluster {servers.cluster}, not a copy", "final audit": audit}
-        for host in servers.hosts:
-            facts[f"host {host.name}"] = f"{host.system}; {content.describe_versions(host)}"
-        facts = {sanitise(name): sanitise(str(fact)) for name, fact in facts.items()}
-        if is_final:
-            _attach_changes(servers, audit)
+    if config.stash[RUN].facts.get("servers"):
+        manifest = recorder.build_manifest(config, (), None)
+        facts = features.load("add_servers_to_allure")(facts, manifest, is_final=is_final)
     allure.write_environment(config.getoption("allure_report_dir", None), facts)
-
-
-def _attach_changes(servers: ServersReport, audit: str) -> None:
-    lines = [f"{change.at} {change.host}: {change.command}" for change in servers.changes]
-    lines.append(audit)
-    for difference in servers.differences or ():
-        remedy = difference.restore or "expected"
-        lines.append(f"{difference.text}: {remedy}")
-    allure.attach_text("\n".join(map(sanitise, lines)), LANGUAGES["en"]("server_changes"))
 
 
 def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: Sequence[FaultOutage], svg: str) -> str:
     """Render the page, always in English. ``titles`` maps the test's ids to titles; ``svg`` is its chart, or empty."""
-    step_row = []
-    if record.upgrade:
-        step = JudgedStep(record.upgrade, name_outcome(record.outcome), record.runbook)
-        step_row = format_step_row(LANGUAGES["en"], step)
+    step_row = features.load("tabulate_step")(record.upgrade, record) if record.upgrade else {}
     return render(
         "scenario.html",
         words=LANGUAGES["en"],
@@ -100,7 +82,6 @@ def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: S
         record=record,
         scenarios=[(name, title, manual.build_url(name)) for name, title in titles.items()],
         faults=mark_faults(faults, [record]),
-        step_heads=STEP_HEADS,
         step_row=step_row,
         list_problems=collect_test_problems,
         without_findings=omit_upgrade_findings([record]),

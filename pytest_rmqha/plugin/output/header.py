@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha import features
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
@@ -16,7 +17,7 @@ from pytest_rmqha.importers.describe import describe, format_description
 from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.releases.support import describe_asked_patch
 from pytest_rmqha.plan.inputs import Inputs
-from pytest_rmqha.plan.output.changes import format_deployed_changes, format_new_config, format_upgrade_steps
+from pytest_rmqha.plan.output.changes import format_deployed_changes
 from pytest_rmqha.plugin.inputs import wants_only_answer
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest.notes import describe_series_assumptions, greets_ports
@@ -49,8 +50,8 @@ def describe_tested_stack(config: pytest.Config, selected: Sequence[pytest.Item]
         return _describe_engine(config) + [escape(line) for line in lines]
     lines = _describe_images(settings, files)
     lines += _describe_files(config, inputs, selected)
-    lines += format_upgrade_steps(inputs)
-    lines += format_new_config(inputs, verbose=get_verbosity(config) > 0)
+    if settings.upgrade_to:
+        lines += features.load("format_upgrade_header")(inputs, verbose=get_verbosity(config) > 0)
     lines += describe_two_node_cluster(files.brokers, settings.series)
     if settings.own_files is not None:
         lines += deployed_changes

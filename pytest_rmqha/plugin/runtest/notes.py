@@ -89,10 +89,6 @@ def add_losses(item: pytest.Item, losses: Sequence[Loss]) -> None:
     item.stash[LOSSES] = confirm_losses(map(mask_loss, losses), inputs.agreement, inputs.day)
 
 
-def add_upgrade_step(item: pytest.Item, report: UpgradeStepReport) -> None:
-    item.stash[UPGRADE_STEP] = report
-
-
 def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     """Return the test's notes. They include those of the whole run, so that no selection, shard or merge drops them."""
     stash = item.config.stash

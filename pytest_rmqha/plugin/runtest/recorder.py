@@ -10,6 +10,7 @@ from functools import partial
 
 import pytest
 
+from pytest_rmqha import features
 from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.base.text.location import format_locations
 from pytest_rmqha.checkers.deferral import defer_failures
@@ -36,7 +37,6 @@ from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, LOSSES, RUNBOOK, UPGRADE
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import MEASURED, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.report.allure.verdict import write_verdict
-from pytest_rmqha.report.wording.upgrade.result import list_step_properties
 from pytest_rmqha.results.checks import OUTCOMES, to_check
 from pytest_rmqha.results.model import (
     ACCEPTED,
@@ -284,7 +284,7 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
             rows += [(f"rmq.{name}.seconds", wait.seconds), (f"rmq.{name}.precision", wait.precision)]
     rows += [(f"rmq.{name}", getattr(record.measured, name)) for name in ("lost", "undecided", "duplicated", "unknown")]
     if record.upgrade:
-        rows += list_step_properties(record.upgrade)
+        rows += features.load("list_step_properties")(record.upgrade)
     return rows + [("rmq.verdict", line) for line in record.verdicts]
 
 

@@ -11,6 +11,7 @@ from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
+from pytest_rmqha import features
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.text.short_paths import find_base
@@ -22,7 +23,6 @@ from pytest_rmqha.report.wording.assumptions import describe_assumption
 from pytest_rmqha.report.wording.known_failures import list_new_assumptions
 from pytest_rmqha.report.wording.losses import describe_loss
 from pytest_rmqha.report.wording.untested import MOST_NAMES, list_untested_lines
-from pytest_rmqha.report.wording.upgrade.result import format_finding
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import FAILED, RunProblem, ScenarioRecord
 from pytest_rmqha.results.upgrade_findings import STEP_RAN
@@ -248,6 +248,7 @@ def _mark_standing(entries: list[_Entry], standings: set[Standing]) -> list[_Ent
 def _describe_upgrade_findings(record: ScenarioRecord, checkout: Checkout) -> Iterator[_Entry]:
     if record.upgrade is None:
         return
+    format_finding = features.load("format_finding")
     for finding in record.upgrade.findings:
         level = AnnotationLevel.ERROR if finding.is_blocking else AnnotationLevel.NOTICE
         file = checkout.find(finding.location.file)

@@ -251,7 +251,7 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
     if manifest.refused and not manifest.scenarios and not manifest.cluster:  # the refusal is all there is to say
         return
     if doc.upgrade:
-        findings = _list_upgrade_findings(doc)
+        findings = doc.upgrade.list_findings()
         is_blocked = doc.upgrade.result.is_blocked
         yield CoverList(words("cover_findings"), "upgrade", findings, count=len(findings), is_alarming=is_blocked)
     open_items = _list_open_items(doc)
@@ -278,15 +278,6 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
     yield CoverList(words("cover_not_tested"), "not_tested", _list_not_tested(doc), least_entries=2, most_entries=LINES)
     substitutions = list_substitutions(manifest)
     yield CoverList(words("cover_copy"), "understood", substitutions, count=len(substitutions), is_routine=True)
-
-
-def _list_upgrade_findings(doc: Document) -> list[str]:
-    texts = []
-    groups = doc.upgrade.result.group_findings() if doc.upgrade else {}
-    for impact, findings in groups.items():
-        for _, finding in findings:
-            texts.append(f"{doc.words(f'impact_{impact}')}: {finding.text} ({finding.location.position})")
-    return texts
 
 
 def _list_open_items(doc: Document) -> list[str]:

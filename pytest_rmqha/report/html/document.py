@@ -7,12 +7,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
+from pytest_rmqha import features
 from pytest_rmqha.model.findings.notes import Note, merge_notes
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.wording.causes import CauseText, describe_cause_briefly
 from pytest_rmqha.report.wording.caveats import describe_audit
-from pytest_rmqha.report.wording.upgrade.result import UpgradeView, view_upgrade
 from pytest_rmqha.results.compare.outcomes import NOT_RUN
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.model import (
@@ -31,7 +32,6 @@ from pytest_rmqha.results.model import (
     name_outcome,
 )
 from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
-from pytest_rmqha.results.upgrade_findings import SCRIPT_NAME
 from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict, assess
 from pytest_rmqha.results.verdict.open_items import OpenItem, OpenReason
 from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
@@ -81,8 +81,11 @@ class Document:
         return Impact.of(self.manifest.scenarios)
 
     @property
-    def upgrade(self) -> UpgradeView | None:
-        return view_upgrade(self.words, self.manifest, self.verdict)
+    def upgrade(self) -> Any:
+        """The feature's ``UpgradeView``, or None if the run has no upgrade."""
+        if not self.manifest.has_upgrade:
+            return None
+        return features.load("view_upgrade")(self.words, self.manifest, self.verdict)
 
     @property
     def repeating_checks(self) -> list[Check]:
@@ -152,13 +155,6 @@ class Document:
     def find_plot(self, experiment: str) -> str:
         """Return the experiment's chart, or "" if the run's folder has none."""
         return dict(self.find_files(experiment)).get("plot", "")
-
-    def read_upgrade_script(self) -> str:
-        """Return upgrade.sh, or "" if the run's folder has none."""
-        file = self.evidence.folder / SCRIPT_NAME
-        if file.is_symlink() or not file.is_file():
-            return ""
-        return file.read_text(encoding="utf-8", errors="replace")
 
     def shares_id(self, record: ScenarioRecord) -> bool:
         """Return whether another test has one of this test's scenario ids."""

@@ -9,6 +9,7 @@ import os
 from functools import partial
 from pathlib import Path
 
+from pytest_rmqha import features
 from pytest_rmqha.base.outputs import OutputKind
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
@@ -21,7 +22,6 @@ from pytest_rmqha.report.wording import known_failures
 from pytest_rmqha.report.wording.answer import answer_run, describe_other_defects
 from pytest_rmqha.report.wording.assumptions import describe_assumptions
 from pytest_rmqha.report.wording.at_risk import explain_at_risk, list_risk_rows
-from pytest_rmqha.report.wording.campaign import sum_coverage
 from pytest_rmqha.report.wording.caveats import list_assumptions, list_substitutions
 from pytest_rmqha.report.wording.differences import describe_differences
 from pytest_rmqha.report.wording.losses import describe_run_losses
@@ -29,7 +29,6 @@ from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.repeated_advice import omit_repeated_advice
 from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.report.wording.untested import translate_untested
-from pytest_rmqha.report.wording.upgrade.result import STEP_HEADS
 from pytest_rmqha.results.model import Manifest, StackLayout
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 
@@ -58,7 +57,7 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         client_rows=list_client_rows(doc.words, manifest),
         risk_rows=list_risk_rows(doc.words, manifest),
         risk_explanation=explain_at_risk(doc.words, manifest),
-        coverage=sum_coverage(manifest),
+        coverage=features.load("sum_coverage")(manifest) if manifest.has_campaign else None,
         content=content,
         known_failures=known_failures,
         answer_run=answer_run,
@@ -66,7 +65,6 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         differences=describe_differences(doc.words, manifest.differences),
         new_assumptions=describe_assumptions(doc.words, known_failures.list_new_assumptions(manifest)),
         losses=describe_run_losses(doc.words, manifest),
-        step_heads=STEP_HEADS,
         link=lambda name: quote_path((way_to_folder / name).as_posix()),
     )
     KIND.write(file, html, OPTION)

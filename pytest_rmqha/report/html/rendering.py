@@ -7,11 +7,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.features import FEATURES
 
 if TYPE_CHECKING:
     import jinja2
 
 TEMPLATES = Path(__file__).with_name("templates")
+PACKAGE = Path(__file__).parents[2]
 
 
 def render(template: str, **context: object) -> str:
@@ -27,8 +29,10 @@ def quote_path(path: str) -> str:
 def _build_environment() -> jinja2.Environment:
     import jinja2
 
+    # The templates of a feature are named after it, such as "upgrade/section.html".
+    of_features = {name: jinja2.FileSystemLoader(PACKAGE / name / "report/templates") for name in FEATURES}
     return jinja2.Environment(
-        loader=jinja2.FileSystemLoader(TEMPLATES),
+        loader=jinja2.ChoiceLoader([jinja2.FileSystemLoader(TEMPLATES), jinja2.PrefixLoader(of_features)]),
         autoescape=True,
         undefined=jinja2.StrictUndefined,
         finalize=_finalise,

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import PurePath
 
+from pytest_rmqha import features
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.clauses import keep_first_clauses
 from pytest_rmqha.base.text.location import REJECTED_DEFINITION, Location
@@ -25,7 +26,6 @@ from pytest_rmqha.report.wording.caveats import describe_audit, describe_caveat_
 from pytest_rmqha.report.wording.ordinary import find_longest_ordinary_outage, format_wait
 from pytest_rmqha.report.wording.overview import summarise_risk, warn_of_mirrors
 from pytest_rmqha.report.wording.repeated_suspects import list_suspects
-from pytest_rmqha.report.wording.upgrade.result import view_upgrade
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import (
     ACCEPTED,
@@ -41,7 +41,6 @@ from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict
 from pytest_rmqha.results.verdict.fault_groups import is_zero_doubtful
 from pytest_rmqha.results.verdict.open_items import OpenItem, OpenReason
 from pytest_rmqha.results.verdict.problems import collect_test_problems
-from pytest_rmqha.results.verdict.upgrade import omit_upgrade_findings
 from pytest_rmqha.results.verdict.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.scenarios.catalogue import PROMISE
@@ -179,34 +178,12 @@ def _describe_assumed_series(manifest: Manifest) -> list[str]:
 
 def _state_verdict(assessment: Assessment, explanation: list[str]) -> list[str]:
     """Return the verdict and its explanation. The first sentence follows a colon, so only there is its case changed."""
-    first, *others = _add_upgrade(assessment, explanation)
+    if assessment.manifest.has_upgrade:
+        explanation = features.load("add_upgrade_conclusion")(assessment, explanation)
+    first, *others = explanation
     if first.split()[0].rstrip(":,")[1:].islower():  # an id such as G4 keeps its capital
         first = first[0].lower() + first[1:]
     return [f"{name_result(assessment.verdict)}:", first, *others]
-
-
-def _add_upgrade(assessment: Assessment, explanation: list[str]) -> list[str]:
-    """Add the conclusion about an upgrade to the explanation. It comes first if the run was made for the upgrade."""
-    manifest = assessment.manifest
-    upgrade = view_upgrade(ENGLISH, manifest, assessment.verdict)
-    if upgrade is None:
-        return explanation
-    if not upgrade.precedes_gate:
-        return [*explanation, *upgrade.conclude()]
-
-    conclusion, *remarks = upgrade.conclude()
-    sentences = [conclusion]
-    if counts := upgrade.count_findings():
-        sentences.append(f"{counts}.")
-
-    has_other_failures = any(record.outcome == FAILED for record in omit_upgrade_findings(manifest.scenarios))
-    if upgrade.result.is_blocked and not has_other_failures:
-        most_severe, *_ = upgrade.result.group_findings().values()
-        sentences += _refer_to([finding.location for _, finding in most_severe])
-    else:
-        reason, *details = explanation
-        sentences += [reason[0].upper() + reason[1:], *details]
-    return sentences + remarks
 
 
 def _explain_result(assessment: Assessment) -> list[str]:
@@ -276,7 +253,7 @@ def _explain_untestable(manifest: Manifest) -> list[str]:
         ids = list_ids(record for record in manifest.scenarios if record.exception in same_errors)
         scope = f" on {_format_ids(ids)}"
     message = error.message.rstrip(". ")
-    return [f"{obstacle} prevents a verdict{scope}: {message}.", *_refer_to(error.locations)]
+    return [f"{obstacle} prevents a verdict{scope}: {message}.", *refer_to(error.locations)]
 
 
 def _quote_first_reason(manifest: Manifest) -> list[str]:
@@ -469,7 +446,7 @@ def _describe_failure(
     problem = _find_worst_problem(assessment, blamed, lossy_experiments)
     causes = [cause for cause in assessment.causes if cause.breaks_promise]
     if problem.severity is Severity.NO_START and not lossy_experiments:
-        return ["the stack did not start with this configuration.", *_refer_to(problem.locations)]
+        return ["the stack did not start with this configuration.", *refer_to(problem.locations)]
     if len(causes) > 1 and len(ids) > 1:
         loss = f", and {_describe_loss(blamed, lossy_experiments)}" if lossy_experiments else ""
         worst_cause = describe_worst_cause(assessment) if names_worst_cause else []
@@ -478,7 +455,7 @@ def _describe_failure(
     reason = _describe_loss(blamed, lossy_experiments) if lossy_experiments else problem.message
     same_test = [other for other in assessment.problems if other.nodeid == problem.nodeid]
     suspects = problem.locations if problem.locations or problem.fix else list_suspects(same_test)
-    return [f"{summary}{_format_reason(reason)}.", *_refer_to(suspects)]
+    return [f"{summary}{_format_reason(reason)}.", *refer_to(suspects)]
 
 
 def describe_worst_cause(assessment: Assessment) -> list[str]:
@@ -489,7 +466,7 @@ def describe_worst_cause(assessment: Assessment) -> list[str]:
     title = describe_cause(ENGLISH, assessment.manifest, causes[0]).title
     # A comparison has counted the causes already, and also those that only the files show.
     subject = "The worst cause" if assessment.manifest.baseline else f"The worst of {len(causes)} causes"
-    return [f'{subject} is "{title}".', *_refer_to(causes[0].locations)]
+    return [f'{subject} is "{title}".', *refer_to(causes[0].locations)]
 
 
 def _get_known_defects(record: ScenarioRecord) -> tuple[str, ...]:
@@ -531,7 +508,7 @@ def _describe_loss(failed: Sequence[ScenarioRecord], lossy_experiments: Sequence
     return f"{clause} in {len(lossy_experiments)} faults"
 
 
-def _refer_to(locations: Sequence[Location]) -> list[str]:
+def refer_to(locations: Sequence[Location]) -> list[str]:
     """Return the sentence that names the first suspect line. A rejected definition comes with its reason and fix."""
     if not locations:
         return []

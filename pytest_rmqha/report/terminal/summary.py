@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from pytest_rmqha import features
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.location import Diagnosis
@@ -36,10 +37,9 @@ from pytest_rmqha.report.terminal.final_line import (
     list_context,
     list_remarks,
 )
-from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
+from pytest_rmqha.report.terminal.steps import format_rollout
 from pytest_rmqha.report.wording.answer import answer_run, describe_other_defects
 from pytest_rmqha.report.wording.assumptions import describe_assumptions
-from pytest_rmqha.report.wording.campaign import sum_coverage
 from pytest_rmqha.report.wording.causes import describe_cause_briefly, name_scenario
 from pytest_rmqha.report.wording.caveats import list_note_lines
 from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, format_replacements, is_partial
@@ -107,7 +107,8 @@ def format_summary(
     blocks = _format_causes(assessment, width)
     blocks.append(format_fault_table(assessment, width, verbose=verbose))
     blocks += [format_rollout(record) for record in records if record.runbook and not record.upgrade]
-    blocks.append(_format_campaign(manifest, width))
+    if manifest.has_campaign:
+        blocks.append(features.load("format_campaign_block")(manifest, width))
     if verbose and records:
         blocks += _format_checks(assessment, width)
         blocks.append(_format_measurements(experiments, width))
@@ -115,8 +116,10 @@ def format_summary(
 
     notes = [*_list_notes(assessment, experiments, verbose), *_list_counts(manifest, verbose)]
     blocks.append(wrap_all(notes, width) + _format_commands(manifest))
-    blocks += format_upgrade(assessment, width, verbose=verbose)
-    blocks.append(_format_servers(manifest, width))
+    if manifest.has_upgrade:
+        blocks += features.load("format_upgrade_blocks")(assessment, width, verbose=verbose)
+    if manifest.servers:
+        blocks.append(features.load("format_servers_block")(manifest.servers, width))
     blocks += [format_losses(listed, width) for listed in describe_run_losses(ENGLISH, manifest)]
     blocks.append(format_differences(manifest.differences, verbose=verbose))
     blocks.append(_format_known_failures(assessment, document, width))
@@ -200,16 +203,6 @@ def _format_ending(assessment: Assessment, document: Path | None, width: int, *,
     if document:
         last_line += f" Report: {document}"
     return [*wrap_all(texts, width), sanitise(last_line)]
-
-
-def _format_campaign(manifest: Manifest, width: int) -> list[str]:
-    coverage = sum_coverage(manifest)
-    if coverage is None:
-        return []
-    lines = wrap_all(coverage.describe(ENGLISH), width)
-    if coverage.reduction:
-        lines += [sanitise(f"  - {step}") for step in coverage.reduction.steps]
-    return lines
 
 
 def _format_causes(assessment: Assessment, width: int) -> list[list[str]]:
@@ -372,18 +365,6 @@ def _list_accepted(records: Sequence[ScenarioRecord]) -> list[str]:
             if check.accepted:
                 notes.append(f"accepted {check.accepted_as}: {ids}: {check.summary}")
     return list(dict.fromkeys(notes))
-
-
-def _format_servers(manifest: Manifest, width: int) -> list[str]:
-    """Return each difference that the final audit found."""
-    texts = []
-    differences = manifest.servers.differences if manifest.servers else None
-    for difference in differences or ():
-        if difference.is_expected:
-            texts.append(f"expected change: {difference.text}")
-        else:
-            texts.append(f"UNEXPECTED CHANGE: {difference.text}. To restore: {difference.restore}")
-    return wrap_all(texts, width)
 
 
 def _list_counts(manifest: Manifest, verbose: bool) -> Iterator[str]:

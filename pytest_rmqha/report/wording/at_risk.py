@@ -9,8 +9,7 @@ from pytest_rmqha.results.model import Manifest
 
 def explain_at_risk(words: Words, manifest: Manifest) -> str:
     """Return what the figure counts, and how often the faults ran."""
-    has_campaign = any(record.campaign for record in manifest.scenarios)
-    return words("at_risk_in_campaign" if has_campaign else "at_risk_once")
+    return words("at_risk_in_campaign" if manifest.has_campaign else "at_risk_once")
 
 
 def list_risk_rows(words: Words, manifest: Manifest) -> list[tuple[str, str, str]]:

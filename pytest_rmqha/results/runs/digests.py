@@ -14,6 +14,7 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest_rmqha
+from pytest_rmqha import features
 from pytest_rmqha.agreement.digest import compute_agreement_digest
 from pytest_rmqha.base.masking.keyed_digest import compute_keyed_digest, identify_key
 from pytest_rmqha.deployment import shipped
@@ -22,7 +23,6 @@ from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.deployment.files.folder import compute_digests
 from pytest_rmqha.deployment.files.masked_digests import compute_masked_digests, compute_source_digest, mask_settings
 from pytest_rmqha.formats.config_file import ConfigFile, read_file
-from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.results.runs.identity import ALL_INPUTS, CODE, DISTRIBUTION, KeyedDigests
 from pytest_rmqha.results.runs.manifest import file_sha256
 from pytest_rmqha.results.runs.saved_config import IMPORTED
@@ -145,7 +145,7 @@ def _summarise_application(
     compose_file: Path, reports: Path, hash_files: Callable[[Iterable[ConfigFile]], dict[str, str]]
 ) -> list[object]:
     """Return an application's services, labels and mounted files."""
-    application = read_application(compose_file)
+    application = features.load("read_application")(compose_file)
     mounted = []
     for name, service in application.services.items():
         for file in service.files:

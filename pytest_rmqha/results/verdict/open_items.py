@@ -17,7 +17,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
 )
 from pytest_rmqha.results.verdict.requests import list_requested_ids, list_unmet_requests
-from pytest_rmqha.results.verdict.upgrade import assemble_upgrade
+from pytest_rmqha.results.verdict.upgrade import find_unfinished_step
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE, place
 
 TESTS_FAILED = 1
@@ -144,10 +144,9 @@ def _find_failed_demonstrations(manifest: Manifest) -> Iterator[OpenItem]:
 
 def _find_unfinished_upgrade(manifest: Manifest) -> Iterator[OpenItem]:
     """Yield the number of the first missing step. All steps share one scenario id, so no promise would be missing."""
-    upgrade = assemble_upgrade(manifest.scenarios)
-    if manifest.setting("upgrade_first") and upgrade and not upgrade.is_complete:
-        numbers = [str(step.report.number) for step in upgrade.steps if not step.report.is_complete]
-        yield OpenItem(OpenReason.UNFINISHED_UPGRADE, detail=numbers[0])
+    number = find_unfinished_step(manifest.scenarios)
+    if manifest.setting("upgrade_first") and number is not None:
+        yield OpenItem(OpenReason.UNFINISHED_UPGRADE, detail=str(number))
 
 
 def _find_unmet_requests(manifest: Manifest) -> Iterator[OpenItem]:

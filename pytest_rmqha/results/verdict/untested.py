@@ -8,7 +8,7 @@ from pytest_rmqha.model.findings.difference import format_parts
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note, merge_notes
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import UNDECIDED, Deselected, Manifest, Untested, name_outcome
-from pytest_rmqha.results.verdict.upgrade import assemble_upgrade
+from pytest_rmqha.results.verdict.upgrade import count_untested_changes
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
 NOTE = "note"
@@ -82,9 +82,8 @@ def _list_parts_of_stack(manifest: Manifest) -> Iterator[Untested]:
         yield _describe("missing_part", parts=format_parts(manifest.missing_parts))
     if manifest.servers and manifest.servers.unexplained_addresses:
         yield _describe("unexplained_address", names=manifest.servers.unexplained_addresses)
-    upgrade = assemble_upgrade(manifest.scenarios)
-    if upgrade and upgrade.changes_to_check:
-        yield _describe("breaking_changes", n=str(len(upgrade.changes_to_check)))
+    if change_count := count_untested_changes(manifest.scenarios):
+        yield _describe("breaking_changes", n=str(change_count))
 
 
 def _tolerates_single_broker(manifest: Manifest) -> bool:

@@ -14,11 +14,6 @@ from pytest_rmqha.backends.containers.members.member_setup import PreflightConta
 from pytest_rmqha.backends.containers.preflight.preflight import check_in_images
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup import listening
-from pytest_rmqha.backends.containers.startup.initial_flags import (
-    choose_flags,
-    require_flags,
-    require_stated_flags_exist,
-)
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
@@ -35,6 +30,7 @@ from pytest_rmqha.stack.node import Node
 from pytest_rmqha.stack.state import omit_harness
 from pytest_rmqha.upgrade.backup import RejectedEntry
 from pytest_rmqha.upgrade.containers import restore
+from pytest_rmqha.upgrade.containers.initial_flags import choose_flags, require_flags, require_stated_flags_exist
 from pytest_rmqha.upgrade.control import FileCheck
 from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule, read_alert_rules
 from pytest_rmqha.upgrade.omissions import omit_boot_definitions, omit_lines

@@ -15,7 +15,7 @@ from typing import IO
 
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.results.upgrade_findings import SCRIPT_NAME
+from pytest_rmqha.upgrade.script import SCRIPT_NAME
 from pytest_rmqha.upgrade.script.plan import ScriptPlan
 from pytest_rmqha.upgrade.script.rendering import assign, set_result
 

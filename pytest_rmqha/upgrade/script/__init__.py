@@ -11,3 +11,6 @@ of the official images, on imitated servers, and with apt 2.6 and dnf 4.14 on du
 The rules come from RabbitMQ's release notes, https://www.rabbitmq.com/docs/upgrade and
 https://www.rabbitmq.com/docs/rolling-upgrade.
 """
+
+SCRIPT_NAME = "upgrade.sh"
+"""The script that a rehearsal saves in the run's folder."""

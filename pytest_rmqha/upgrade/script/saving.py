@@ -9,10 +9,10 @@ import pytest
 from pytest_rmqha.base.masking.known import clean_log, mask_known
 from pytest_rmqha.base.masking.words import MASKED
 from pytest_rmqha.plugin.stash import RUN
-from pytest_rmqha.results.upgrade_findings import SCRIPT_NAME
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.open_items import OpenReason
-from pytest_rmqha.results.verdict.upgrade import assemble_upgrade
+from pytest_rmqha.upgrade.report.result import assemble_upgrade
+from pytest_rmqha.upgrade.script import SCRIPT_NAME
 from pytest_rmqha.upgrade.script.rendering import set_result
 
 OUTPUT = "upgrade.log"

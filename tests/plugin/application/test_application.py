@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.application.compose_file import read_application
 from pytest_rmqha.backends.containers import stack as container_stack
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.results.compare.comparison import compare_setups
 from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.results.runs.identity import compare_stacks

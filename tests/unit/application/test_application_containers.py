@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+from pytest_rmqha.application.compose_file import read_application
 from pytest_rmqha.application.containers import RunningContainers
-from pytest_rmqha.importers.application import read_application
 from tests.support.compositions import ENGINE
 
 

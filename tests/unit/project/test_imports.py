@@ -51,6 +51,8 @@ MAY_USE_CONTAINERS = (
     "rollout/containers",
     "rollout/plugin",
     "application/containers",
+    "application/log_follower",
+    "application/preparation",
     "application/starting",
 )
 

@@ -4,14 +4,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.containers.startup.initial_flags import (
-    choose_flags,
-    require_flags,
-    require_stated_flags_exist,
-)
 from pytest_rmqha.errors import InvariantNotUpheld, UnsupportedSetting
 from pytest_rmqha.faults.upgrade import changed_for_good
 from pytest_rmqha.stack.features import list_pending, read_deprecated_in_use, read_flags
+from pytest_rmqha.upgrade.containers.initial_flags import choose_flags, require_flags, require_stated_flags_exist
 from tests.support.doubles.fakes import Answer
 
 

@@ -7,8 +7,8 @@ import pytest
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.releases.upgrade_steps import Waypoint, plan_upgrade
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.wording.upgrade.checklist import describe_host_needs
 from pytest_rmqha.upgrade.host_needs import find_host_needs
+from pytest_rmqha.upgrade.report.checklist import describe_host_needs
 from tests.support.upgrades import load_files, write_cluster, write_compose_broker, write_record
 
 HOME = "/var/lib/rabbitmq"

@@ -8,8 +8,8 @@ import os
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 
+from pytest_rmqha import features
 from pytest_rmqha.backends.containers import backend as from_settings
-from pytest_rmqha.backends.containers.application import list_images
 from pytest_rmqha.backends.containers.docker import doctor, endpoint
 from pytest_rmqha.backends.containers.docker.doctor import MachineRequirement
 from pytest_rmqha.backends.containers.images.next_version import (
@@ -21,7 +21,6 @@ from pytest_rmqha.backends.containers.images.store import ensure, find_missing, 
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
-from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues
 from pytest_rmqha.model.releases.support import describe_assumed_series
 from pytest_rmqha.model.topology import Topology
@@ -139,7 +138,8 @@ def _get_images(settings: Settings, topology: Topology, *, registry: str | None,
 
     specs = [*list_image_specs(settings, topology), *list_broker_images(settings, software)]
     if settings.app:
-        specs += list_images(read_application(settings.app))
+        application = features.load("read_application")(settings.app)
+        specs += features.load("list_application_images")(application)
     _fetch(find_missing(specs), registry, say, may_install=may_install)
 
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from pytest_rmqha.application.compose_file import EXAMPLE_VARIABLES, MAX_SERVICES, read_application
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.importers.application import EXAMPLE_VARIABLES, MAX_SERVICES, read_application
 
 WORKER = {"image": "shop/worker", "labels": {"rmqha.role": "app"}}
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import docker.errors
 
-from pytest_rmqha.backends.containers.docker.log_follower import MAX_LINE, LogFollower, split_lines
+from pytest_rmqha.application.log_follower import MAX_LINE, LogFollower, split_lines
 
 
 def stamp(number, text):

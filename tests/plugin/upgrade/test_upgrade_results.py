@@ -15,7 +15,7 @@ from tests.support.session_scenarios import WITHOUT_ENGINE
 STEPS = """
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.plugin.runtest.notes import add_upgrade_step
+from pytest_rmqha.plugin.runtest.notes import UPGRADE_STEP
 from pytest_rmqha.results.upgrade_findings import UpgradeImpact, UpgradeFinding, UpgradeStepReport
 
 @pytest.mark.rmq_scenario("R9")
@@ -24,7 +24,7 @@ def test_step(number, request):
     learn(["hunter-2f9c41d7"])
     location = Location("a.conf", number, "x = 1", fix="Rename hunter-2f9c41d7 now.")
     findings = (UpgradeFinding(UpgradeImpact.CHANGES_BEHAVIOUR, "<blink> changes", location),)
-    add_upgrade_step(request.node, UpgradeStepReport(number, 2, f"t{number}", "4.2", "4.3", True, 61, 1.5, findings))
+    request.node.stash[UPGRADE_STEP] = UpgradeStepReport(number, 2, f"t{number}", "4.2", "4.3", True, 61, 1.5, findings)
     holds()
 """
 

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from pathlib import Path
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
-from pytest_rmqha.report.wording.upgrade.checklist import NOT_COVERED, describe_host_needs, describe_release_note
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest
 from pytest_rmqha.results.upgrade_findings import ReleaseNote, UpgradeFinding, UpgradeStepReport
 from pytest_rmqha.results.verdict.assessment import RunVerdict
-from pytest_rmqha.results.verdict.upgrade import NOT_RUN, JudgedStep, UpgradeResult, assemble_upgrade
+from pytest_rmqha.upgrade.report.checklist import NOT_COVERED, describe_host_needs, describe_release_note
+from pytest_rmqha.upgrade.report.result import NOT_RUN, JudgedStep, UpgradeResult, assemble_upgrade
+from pytest_rmqha.upgrade.script import SCRIPT_NAME
 
 STEP_HEADS = ("step", "result", "step_duration", "step_longest_outage")
 NO_VALUE = "-"
@@ -41,6 +43,11 @@ class UpgradeView:
     @property
     def heading(self) -> str:
         return self._translate("upgrade")
+
+    @property
+    def step_heads(self) -> tuple[str, ...]:
+        """The keys of the texts above the columns of ``list_rows``."""
+        return STEP_HEADS
 
     @property
     def runbook_warning(self) -> str:
@@ -88,6 +95,14 @@ class UpgradeView:
         counts = [self.words.count(f"n_{impact}", len(findings)) for impact, findings in groups.items()]
         return self.words("comma").join(counts)
 
+    def list_findings(self) -> list[str]:
+        """Return a line for each finding, the most severe first."""
+        lines = []
+        for impact, findings in self.result.group_findings().items():
+            label = self.words(f"impact_{impact}")
+            lines += [f"{label}: {finding.text} ({finding.location.position})" for _, finding in findings]
+        return lines
+
     def list_rows(self) -> list[list[str]]:
         """Return the table of steps, whose columns are ``STEP_HEADS``."""
         return [format_step_row(self.words, step) for step in self.result.steps]
@@ -109,6 +124,13 @@ class UpgradeView:
 
     def list_uncovered(self) -> list[str]:
         return [self.words(key) for key in NOT_COVERED]
+
+    def read_script(self, folder: Path) -> str:
+        """Return upgrade.sh, or "" if the run's folder has none."""
+        file = folder / SCRIPT_NAME
+        if file.is_symlink() or not file.is_file():
+            return ""
+        return file.read_text(encoding="utf-8", errors="replace")
 
     def _explain(self) -> str:
         if self.result.has_loss:
@@ -142,11 +164,10 @@ class UpgradeView:
         return self.words(key, origin=self.result.origin, target=self.result.target, **values)
 
 
-def view_upgrade(words: Words, manifest: Manifest, verdict: RunVerdict) -> UpgradeView | None:
-    """Return None for a run that reports no step of an upgrade."""
+def view_upgrade(words: Words, manifest: Manifest, verdict: RunVerdict) -> UpgradeView:
+    """Return the view of a run that reports at least one step of an upgrade."""
     result = assemble_upgrade(manifest.scenarios)
-    if result is None:
-        return None
+    assert result is not None
     return UpgradeView(result=result, manifest=manifest, verdict=verdict, words=words)
 
 
@@ -179,18 +200,3 @@ def format_finding(report: UpgradeStepReport, finding: UpgradeFinding) -> str:
     if finding.location.fix:
         parts.append(ENGLISH("fix", text=finding.location.fix))
     return " ".join(sanitise(" ".join(clean(part).split())) for part in parts)
-
-
-def list_step_properties(report: UpgradeStepReport) -> list[tuple[str, object]]:
-    """Return the JUnit properties of a step. The other properties of its test describe the whole upgrade."""
-    rows: list[tuple[str, object]] = [
-        ("rmq.upgrade.step", f"{report.number}/{report.step_count}"),
-        ("rmq.upgrade.title", report.title),
-        ("rmq.upgrade.complete", str(report.is_complete).lower()),
-    ]
-    if report.seconds:
-        rows.append(("rmq.upgrade.seconds", round(report.seconds, 3)))
-        rows.append(("rmq.upgrade.outage.seconds", round(report.outage, 3)))
-    for finding in report.findings:
-        rows.append((f"rmq.upgrade.{finding.impact}", format_finding(report, finding)))
-    return rows

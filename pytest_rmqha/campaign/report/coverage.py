@@ -6,7 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 
-from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.base.text.text_layout import wrap_all
+from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.results.model import Manifest, Reduction
 
 
@@ -59,12 +61,9 @@ def _describe_reduction(words: Words, reduction: Reduction) -> Iterator[str]:
         yield words("shrunk_partly")
 
 
-def sum_coverage(manifest: Manifest) -> Coverage | None:
-    """Return the coverage of a run, or None if it had no campaign or replay."""
+def sum_coverage(manifest: Manifest) -> Coverage:
+    """Return the coverage of a run that had a campaign or a replay."""
     results = [record.campaign for record in manifest.scenarios if record.campaign]
-    if not results:
-        return None
-
     pairs: Counter[frozenset[str]] = Counter()
     unsuccessful: list[str] = []
     for result in results:
@@ -84,3 +83,12 @@ def sum_coverage(manifest: Manifest) -> Coverage | None:
         unsuccessful=tuple(unsuccessful),
         reduction=reductions[0] if reductions else None,
     )
+
+
+def format_campaign_block(manifest: Manifest, width: int) -> list[str]:
+    """Return the coverage for the terminal."""
+    coverage = sum_coverage(manifest)
+    lines = wrap_all(coverage.describe(ENGLISH), width)
+    if coverage.reduction:
+        lines += [sanitise(f"  - {step}") for step in coverage.reduction.steps]
+    return lines

@@ -1,13 +1,13 @@
-"""What a run checks and fetches for the user's application before it starts. The feature ``application`` runs it."""
+"""What a run checks and fetches for the user's application before it starts."""
 
 from __future__ import annotations
 
+from pytest_rmqha.application.compose_file import ApplicationFile
 from pytest_rmqha.backends.containers.images.store import find_missing
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.origin import is_user_supplied
 from pytest_rmqha.errors import MissingImages, UserInputError
 from pytest_rmqha.formats.definitions.definitions import read_definitions
-from pytest_rmqha.importers.application import ApplicationFile
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.settings.image_spec import ImageSpec
 
@@ -15,13 +15,19 @@ PREFIX = "rmqha-app-"
 """The application's services may have the same names as the stack's."""
 
 
-def list_images(application: ApplicationFile) -> list[ImageSpec]:
-    tags = dict.fromkeys(service.image for service in application.services.values() if service.build is None)
+def name_application_images(application: ApplicationFile) -> dict[str, str]:
+    """Return the image of each service that is not built, by the name that the service has in the stack."""
+    services = application.services
+    return {PREFIX + name: service.image for name, service in services.items() if service.build is None}
+
+
+def list_application_images(application: ApplicationFile) -> list[ImageSpec]:
+    tags = dict.fromkeys(name_application_images(application).values())
     return [ImageSpec(role="application", tag=tag, suite="", context={}, override=tag) for tag in tags]
 
 
-def require_images(application: ApplicationFile) -> None:
-    absent = find_missing(list_images(application))
+def require_application_images(application: ApplicationFile) -> None:
+    absent = find_missing(list_application_images(application))
     if absent:
         tags = ", ".join(spec.tag for spec in absent)
         got = f"no {tags} on the engine"

@@ -1,0 +1,1 @@
+"""The campaign's sections of the reports. The core loads them for a run that has the record of one."""

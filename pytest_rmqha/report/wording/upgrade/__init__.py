@@ -1,1 +1,0 @@
-"""Words the rehearsal of an upgrade."""

@@ -18,17 +18,9 @@ from pytest_rmqha.campaign.schedule import Schedule
 from pytest_rmqha.campaign.schedule_under_load import run_episode
 from pytest_rmqha.campaign.shrink import shrink
 from pytest_rmqha.model.findings.notes import format_count
-from pytest_rmqha.testing.run import Reduction, Run
+from pytest_rmqha.testing.run import Reduction
 
 ATTEMPTS = 3  # replays in which a failure may recur before there is nothing to shrink
-
-
-def list_campaign_numbers(run: Run) -> list[str]:
-    """Return a number for the campaign of each shard or worker, or none unless a campaign is sharded."""
-    settings = run.settings
-    if not settings.campaign or not settings.shard:
-        return []
-    return [str(number) for number in range(1, settings.shard.count + 1)]
 
 
 def create_episodes(item: pytest.Item, stack: Any) -> Episodes:

@@ -115,3 +115,19 @@ def rebalanced(cluster: Cluster, queues: Sequence[str]) -> Fault:
         targets=tuple(dict.fromkeys(leader.service for leader in initial_leaders.values())),
         undone=lambda: True,
     )
+
+
+def kept_down(stop: Fault, member: Balancer | Node) -> Fault:
+    """Keep a member that has exited from restarting while it gets its files, and heal by starting it."""
+    is_stopped = False
+
+    def keep_down() -> None:
+        nonlocal is_stopped
+        member.stop_service()
+        is_stopped = True
+
+    def is_down() -> bool:
+        return is_stopped and member.state() != ServiceState.RUNNING
+
+    title = f"{member} started after it had exited"
+    return replace(stop, title=title, inject=keep_down, in_effect=is_down)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
@@ -13,7 +13,7 @@ from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.maintenance import drained_and_stopped, proxy_stopped
+from pytest_rmqha.faults.maintenance import drained_and_stopped, kept_down, proxy_stopped
 from pytest_rmqha.faults.vip import haproxy_reloaded, keepalived_reloaded
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.objectives import LATEST
@@ -46,26 +46,6 @@ class StepResult:
     def held(self) -> float:
         """The seconds for which the state after the step was observed."""
         return min(self.timers, MAX_HOLD)
-
-
-def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
-    """Keep a member that has exited from restarting while it gets its files, and heal by starting it."""
-    is_stopped = False
-
-    def keep_down() -> None:
-        nonlocal is_stopped
-        member.stop_service()
-        is_stopped = True
-
-    def is_down() -> bool:
-        return is_stopped and member.state() != ServiceState.RUNNING
-
-    title = f"{member} started after it had exited"
-    return replace(stop, title=title, inject=keep_down, in_effect=is_down)
-
-
-STEP_FAULTS = (drained_and_stopped, proxy_stopped, _kept_down, haproxy_reloaded, keepalived_reloaded, together)
-"""The faults that ``run_step`` may inject, for the declaration of an experiment."""
 
 
 def put_standby_first(stage: Stage, steps: Sequence[RolloutStep]) -> list[RolloutStep]:
@@ -122,7 +102,7 @@ def _apply(stage: Stage, step: RolloutStep, release: Release) -> None:
     member = _get_member(stage, step)
     stop = drained_and_stopped(stage.cluster, member) if isinstance(member, Node) else proxy_stopped(member)
     if member.state() != ServiceState.RUNNING:
-        with stage.chaos.inject(_kept_down(stop, member)):
+        with stage.chaos.inject(kept_down(stop, member)):
             rollout.prepare_start(step, release, is_installed=False)
         return
 

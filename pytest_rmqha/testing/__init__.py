@@ -43,14 +43,14 @@ from pytest_rmqha.faults.combine import in_turn, together
 from pytest_rmqha.faults.disk import disk_filled, disk_stalled, power_cut, power_cut_everywhere
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.listeners import ports_closed
-from pytest_rmqha.faults.maintenance import drained, drained_and_stopped, proxy_stopped, rebalanced
+from pytest_rmqha.faults.maintenance import drained, drained_and_stopped, kept_down, proxy_stopped, rebalanced
 from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset, running_by_itself
 from pytest_rmqha.faults.network import isolated, narrowed, one_way_cut, pair_cut, slowed
 from pytest_rmqha.faults.node import app_stopped, frozen, host_killed, killed, restarted, stopped
 from pytest_rmqha.faults.node_type import type_changed
 from pytest_rmqha.faults.resource import disk_alarm, memory_alarm
 from pytest_rmqha.faults.service import crashed, rebooted
-from pytest_rmqha.faults.upgrade import upgraded
+from pytest_rmqha.faults.upgrade import changed_for_good, upgraded
 from pytest_rmqha.faults.vip import (
     PROXY_CHECKS,
     brokers_unreachable,
@@ -247,6 +247,7 @@ __all__ = [
     "build_checkers",
     "build_connection_checker",
     "build_safety_checkers",
+    "changed_for_good",
     "check",
     "check_time",
     "check_vip_stays",
@@ -290,6 +291,7 @@ __all__ = [
     "keepalived_killed",
     "keepalived_reloaded",
     "keepalived_stopped",
+    "kept_down",
     "killed",
     "killed_at_once",
     "killed_whole",

@@ -11,7 +11,6 @@ from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.backends.common.replaced_releases import is_broker_replaced
 from pytest_rmqha.errors import DiagnosedError, HarnessError, UserInputError
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
-from pytest_rmqha.model.releases.upgrade_steps import StepKind
 from pytest_rmqha.plugin.runtest.notes import UPGRADE_STEP, add_notes, add_runbook
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import INPUTS, SETTINGS, TOPOLOGY
@@ -22,19 +21,14 @@ from pytest_rmqha.upgrade.script.saving import save_script
 
 
 def list_step_names(config: pytest.Config) -> list[str]:
-    """Return the names of the upgrade's steps, which are needed during collection, before the inputs are read.
-
-    Without any, that of the first stands in, so that its test can be deselected.
-    """
-    settings = config.stash.get(SETTINGS, None)
-    if settings is None or settings.upgrade_to is None:
-        return [StepKind.PREPARE.value]
+    """Return the names of the upgrade's steps, which are needed during collection, before the inputs are read."""
+    settings = config.stash[SETTINGS]
     try:
         topology = config.hook.pytest_rmqha_topology(config=config)
         steps = get_backend(settings).resolve_series(settings, topology).upgrade_steps
     except (UserInputError, HarnessError):  # raised again after collection, as a usage error
         steps = ()
-    return [step.name for step in steps] or [StepKind.PREPARE.value]
+    return [step.name for step in steps]
 
 
 def observe_rehearsal(

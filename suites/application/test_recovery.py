@@ -4,6 +4,8 @@ Each scenario starts a fresh instance, and proves that the fault hit it.
 
 A1 to A3 strike up to three brokers in turn, until each working connection or queue has been hit. With Khepri, the
 victim of A1 is first made the leader of the metadata store, which is the harder case.
+
+Every run collects this module, so a function imports the feature only when it runs.
 """
 
 from __future__ import annotations
@@ -12,20 +14,6 @@ from functools import partial
 
 import pytest
 
-from pytest_rmqha.application.aimed_faults import (
-    finish_checks,
-    hit_each,
-    hold_fault,
-    list_missed,
-    locate_connections,
-    locate_leaders,
-    require_attempt,
-    require_publishers,
-    require_queues,
-    start_and_await_attempt,
-)
-from pytest_rmqha.application.recovery import check_recovery, find_last_time, shows_recovery
-from pytest_rmqha.application.starting import create_application, start_application
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
@@ -69,7 +57,9 @@ pytestmark = pytest.mark.rmq_requires("app")
 def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     """Each broker to which the user's application has a working connection gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = start_application(rmq_stage)
+    from pytest_rmqha.application import aimed_faults, starting
+
+    application = starting.start_application(rmq_stage)
 
     def kill(node: Node) -> Fault:
         # The harder case: the exclusive queues of a killed metadata leader are not deleted until it returns (4.3.6).
@@ -77,8 +67,8 @@ def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
             give_metadata_leadership(node, rmq_stage.cluster)
         return killed(rmq_stage.cluster, node)
 
-    locate = partial(locate_connections, application.profile)
-    verdicts, missed = hit_each(rmq_stage, application, locate, kill, BROKER_KILL)
+    locate = partial(aimed_faults.locate_connections, application.profile)
+    verdicts, missed = aimed_faults.hit_each(rmq_stage, application, locate, kill, BROKER_KILL)
 
     rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
@@ -97,12 +87,14 @@ def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
 def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
     """Each node that leads a queue of the user's application gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = start_application(rmq_stage)
-    require_queues(request.node, application)
+    from pytest_rmqha.application import aimed_faults, starting
 
-    locate = partial(locate_leaders, rmq_stage, application)
+    application = starting.start_application(rmq_stage)
+    aimed_faults.require_queues(request.node, application)
+
+    locate = partial(aimed_faults.locate_leaders, rmq_stage, application)
     kill = partial(killed, rmq_stage.cluster)
-    verdicts, missed = hit_each(rmq_stage, application, locate, kill, BROKER_KILL)
+    verdicts, missed = aimed_faults.hit_each(rmq_stage, application, locate, kill, BROKER_KILL)
 
     rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
@@ -121,12 +113,14 @@ def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage
 def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rmq_note):
     """Each broker that the user's application works through loses all peer traffic in turn, without a TCP reset.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = start_application(rmq_stage)
+    from pytest_rmqha.application import aimed_faults, starting
+
+    application = starting.start_application(rmq_stage)
     situation = ISOLATED_BROKER if rmq_stage.series.store == KHEPRI else SILENT_PARTITION
-    locate = partial(locate_connections, application.profile)
+    locate = partial(aimed_faults.locate_connections, application.profile)
 
     isolate = partial(isolated, rmq_stage.cluster, rmq_stage.links, silently=True)
-    verdicts, missed = hit_each(rmq_stage, application, locate, isolate, situation)
+    verdicts, missed = aimed_faults.hit_each(rmq_stage, application, locate, isolate, situation)
 
     rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
@@ -144,7 +138,9 @@ def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rm
 )
 def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note):
     """The user's application must resume in time, leak no connection and lose nothing it logged as sent."""
-    application = start_application(rmq_stage)
+    from pytest_rmqha.application import aimed_faults, recovery, starting
+
+    application = starting.start_application(rmq_stage)
     holder = rmq_stage.vip.holder()
     activity = application.read()
     holder_addresses = (holder.address, rmq_stage.vip.address)
@@ -154,8 +150,8 @@ def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note)
 
     with rmq_stage.chaos.inject(balancer_host_killed(holder, rmq_stage.vip)):
         when = f"after {holder} was killed"
-        verdicts = check_recovery(rmq_stage, application, BALANCER_FAILOVER, when, severed=severed)
-    verdicts = finish_checks(rmq_stage, application, verdicts, heal_situation=BALANCER_FAILOVER)
+        verdicts = recovery.check_recovery(rmq_stage, application, BALANCER_FAILOVER, when, severed=severed)
+    verdicts = aimed_faults.finish_checks(rmq_stage, application, verdicts, heal_situation=BALANCER_FAILOVER)
 
     rmq_note(*application.list_notes())
     judge(*verdicts)
@@ -173,13 +169,15 @@ def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note)
 def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note):
     """All brokers get SIGTERM at once under the user's application, and are started together 3 s after they exit.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = start_application(rmq_stage)
+    from pytest_rmqha.application import aimed_faults, recovery, starting
+
+    application = starting.start_application(rmq_stage)
     require(application.read().connections, "the application was not connected")
 
     with rmq_stage.chaos.inject(stopped_at_once(rmq_stage.cluster)):
-        hold_fault(rmq_stage)
-    verdicts = check_recovery(rmq_stage, application, COLD_START, "after the cluster was restarted")
-    verdicts = finish_checks(rmq_stage, application, verdicts)
+        aimed_faults.hold_fault(rmq_stage)
+    verdicts = recovery.check_recovery(rmq_stage, application, COLD_START, "after the cluster was restarted")
+    verdicts = aimed_faults.finish_checks(rmq_stage, application, verdicts)
 
     rmq_note(*application.list_notes())
     judge(*verdicts)
@@ -196,8 +194,10 @@ def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note)
 def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
     The application must then resume in time, leak no connection and lose nothing it logged as sent."""
-    application = start_application(rmq_stage)
-    publishers = require_publishers(request.node, application)
+    from pytest_rmqha.application import aimed_faults, recovery, starting
+
+    application = starting.start_application(rmq_stage)
+    publishers = aimed_faults.require_publishers(request.node, application)
     blocked: set[str] = set()
 
     def find_blocked() -> set[str]:
@@ -209,18 +209,19 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, application.broker)):
         what = "the application's publishers to be blocked"
         poll_until(find_blocked, publishers.issubset, what=what, within=seconds(15), every=0.5, ignore=(ToolFailed,))
-        hold_fault(rmq_stage)
+        aimed_faults.hold_fault(rmq_stage)
 
     limit = Budgets(objectives=rmq_stage.objectives).of(MEMORY_ALARM, "recovery")
-    cleared_at = find_last_time(rmq_stage, EventKind.FAULT_HEALED)
+    cleared_at = recovery.find_last_time(rmq_stage, EventKind.FAULT_HEALED)
     verdicts = application.check_recovery(cleared_at, limit, limit, when="after the alarm cleared")
-    has_recovered = shows_recovery(verdicts)
+    has_recovered = recovery.shows_recovery(verdicts)
     # This precedes the precondition, so that the lease sees a loss even if the scenario is undecided.
-    verdicts = finish_checks(rmq_stage, application, verdicts)
+    verdicts = aimed_faults.finish_checks(rmq_stage, application, verdicts)
 
     if has_recovered:
         require(blocked & publishers, "the alarm did not block any of its publishers")
-    rmq_note(*application.list_notes(), *list_missed("was not blocked by the memory alarm", publishers - blocked))
+    missed = aimed_faults.list_missed("was not blocked by the memory alarm", publishers - blocked)
+    rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
 
 
@@ -236,18 +237,21 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
 def test_application_can_start_while_the_brokers_are_down(rmq_stage, rmq_note):
     """A first instance shows what the application does. A second starts while all brokers are stopped (SIGTERM).
     Once they are back, it must publish and consume in time, leak no connection and lose nothing it logged as sent."""
-    profile = start_application(rmq_stage).profile
-    application = create_application(rmq_stage)
+    from pytest_rmqha.application import aimed_faults, recovery, starting
+
+    profile = starting.start_application(rmq_stage).profile
+    application = starting.create_application(rmq_stage)
     application.profile = profile
 
     with rmq_stage.chaos.inject(stopped_at_once(rmq_stage.cluster)):
-        tried = start_and_await_attempt(application)
-        hold_fault(rmq_stage)
+        tried = aimed_faults.start_and_await_attempt(application)
+        aimed_faults.hold_fault(rmq_stage)
 
-    require_attempt(tried)
+    aimed_faults.require_attempt(tried)
 
-    verdicts = check_recovery(rmq_stage, application, COLD_START, "after it had started before the brokers")
-    verdicts = finish_checks(rmq_stage, application, verdicts)
+    when = "after it had started before the brokers"
+    verdicts = recovery.check_recovery(rmq_stage, application, COLD_START, when)
+    verdicts = aimed_faults.finish_checks(rmq_stage, application, verdicts)
 
     rmq_note(*application.list_notes())
     judge(*verdicts)

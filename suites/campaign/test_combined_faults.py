@@ -1,15 +1,21 @@
-"""Combined faults: a random campaign (``--rmq-campaign``), and a replayed schedule (``--rmq-replay``)."""
+"""Combined faults: a random campaign (``--rmq-campaign``), and a replayed schedule (``--rmq-replay``).
+
+Every run collects this module, so a function imports the feature only when it runs.
+"""
 
 import pytest
 
-from pytest_rmqha.campaign.runner import create_episodes, list_campaign_numbers, replay_schedule, run_campaign
 from pytest_rmqha.testing import scenario
 from pytest_rmqha.testing.run import Run
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Give each shard or worker a campaign of its own. The test's name is part of its seed."""
-    if "stream" in metafunc.fixturenames and (numbers := list_campaign_numbers(Run(metafunc.config))):
+    if "stream" not in metafunc.fixturenames:
+        return
+    settings = Run(metafunc.config).settings
+    if settings.campaign and settings.shard:
+        numbers = [str(number) for number in range(1, settings.shard.count + 1)]
         metafunc.parametrize("stream", [f"{number}." for number in numbers], ids=numbers)
 
 
@@ -21,6 +27,8 @@ def stream() -> str:
 
 @pytest.fixture
 def episodes(request, rmq_stack):
+    from pytest_rmqha.campaign.runner import create_episodes
+
     return create_episodes(request.node, rmq_stack)
 
 
@@ -34,6 +42,8 @@ def episodes(request, rmq_stack):
 def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settings, rmq_random, pytestconfig):
     """Random schedules of overlapping faults run under load until the time is up. After each, the stack must recover
     with no confirmed message lost; the VIP must have one holder, and clients be served wherever the faults allow."""
+    from pytest_rmqha.campaign.runner import run_campaign
+
     stops_at_failure = bool(pytestconfig.option.maxfail)
     run_campaign(episodes, stream, rmq_settings.campaign, rmq_random, stops_at_failure=stops_at_failure)
 
@@ -48,4 +58,6 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
 def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
     """The faults in a schedule file run under load. The stack must recover in time with no confirmed message lost.
     With ``--rmq-shrink``, a failing schedule is reduced to the shortest one found that fails the same check."""
+    from pytest_rmqha.campaign.runner import replay_schedule
+
     replay_schedule(episodes, rmq_settings.replay, rmq_settings.shrink)

@@ -14,30 +14,16 @@ are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is n
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
-from functools import partial
-from typing import NamedTuple
 
-from pytest_rmqha.probes.balancers.slow_timers import await_successor
-from pytest_rmqha.probes.events import find_last_injection
 from pytest_rmqha.probes.ports.amqp_ports import AmqpPort, probe_port
 from pytest_rmqha.probes.ports.logins import KEPT_OUT, is_kept_out
-from pytest_rmqha.probes.vip.takeover import (
-    LONGEST_WATCH,
-    SHORTEST_WATCH,
-    _read_preemption_window,
-    await_fail_back,
-)
-from pytest_rmqha.probes.vip.vip_members import (
-    find_amqp_port,
-    find_instances,
-    is_preempted,
-    list_members,
-    list_unwatched_vips,
-)
+from pytest_rmqha.probes.vip.holder_changes import HolderChanges, watch_return
+from pytest_rmqha.probes.vip.takeover import await_fail_back, read_preemption_window
+from pytest_rmqha.probes.vip.turns import Takeover, TakeoverCause, name_turn, observe_takeover, read_obstacle
+from pytest_rmqha.probes.vip.vip_members import find_amqp_port, is_preempted, list_members, list_unwatched_vips
 from pytest_rmqha.probes.vip.worst_moment import inject_after_sign_of_life
 from pytest_rmqha.testing import (
     KNOWN_RISK,
@@ -45,7 +31,6 @@ from pytest_rmqha.testing import (
     PROBER,
     Balancer,
     BudgetSpent,
-    EventKind,
     Fault,
     History,
     Note,
@@ -55,60 +40,19 @@ from pytest_rmqha.testing import (
     ToolFailed,
     Vip,
     Workload,
+    balancer_host_killed,
     clock,
     experiment,
-    find_last_event,
+    haproxy_frozen,
+    keepalived_stopped,
     makes_progress,
     matches_in_time,
     require_testable,
     seconds,
     watch_for,
 )
-from pytest_rmqha.testing.checks import find_slow_balancer, interruptions, stretches
-from pytest_rmqha.testing.stack import find_obstacle, read_recent_log, select_lines
-from pytest_rmqha.testing.stack import vip as vip_faults
 
-TAKEN_WITHIN = seconds(10)
 BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage
-AT_REST_AFTER = 6.0  # seconds without a further move, which is longer than an election with the usual timers
-
-
-class TakeoverCause(StrEnum):
-    """The fault that makes a balancer lose the VIP."""
-
-    HOST_KILLED = "host killed"
-    HAPROXY_FROZEN = "haproxy frozen"
-    HANDED_OVER = "keepalived stopped"
-
-
-def name_turn(address: str, how: TakeoverCause, balancer: object) -> str:
-    """Return the subject of a takeover. Every HAProxy is frozen, but chance decides whom the other faults strike."""
-    fault = f"{how} on {balancer}" if how is TakeoverCause.HAPROXY_FROZEN else how
-    return f"VIP {address} with {fault}"
-
-
-@dataclass(frozen=True, kw_only=True)
-class Takeover:
-    """The move of one VIP."""
-
-    address: str
-    failed: str
-    how: TakeoverCause
-    successors: tuple[str, ...]  # the balancer that took the VIP, or else all that should have been able to
-    taken_after: float | None  # seconds until the successor alone held the VIP; None on a timeout
-    slow_hosts: tuple[str, ...]  # the balancers that contributed most to the delay
-    served: bool | None = None  # whether clients were then served; None if this VIP had none
-
-    @property
-    def has_worked(self) -> bool:
-        return self.taken_after is not None and self.served is not False
-
-
-class HolderChanges(NamedTuple):
-    """How often the VIP changed its holder between a takeover and the end of the watch for preemption."""
-
-    interruptions: int = 0
-    why_unknown: str | None = None  # set if they could not be counted
 
 
 @dataclass(frozen=True)
@@ -125,7 +69,7 @@ class Takeovers:
 
 @experiment(
     seconds=29,
-    faults=[vip_faults.host_killed, vip_faults.haproxy_frozen, vip_faults.keepalived_stopped],
+    faults=[balancer_host_killed, haproxy_frozen, keepalived_stopped],
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER],
     under_load=True,
 )
@@ -136,7 +80,7 @@ def fail_over_each_balancer(stage: Stage) -> Takeovers:
     main = VipRound(stage, stage.vip, _start_workload(stage))
     first = stage.vip.holder()
     main.kill_host(first)
-    after_return, watched = _watch_return(stage, main.turns[0], _read_preemption_window(stage))
+    after_return, watched = watch_return(stage, main.turns[0], read_preemption_window(stage))
 
     rounds = [main]
     notes = list_unwatched_vips(stage)
@@ -225,7 +169,7 @@ class VipRound:
         """Kill the balancer's host. Every VIP that it holds must move."""
         self._await_calm()
         held = [vip for vip in (self.vip, *self.stage.other_vips) if vip.held_by(balancer)]
-        self._fail_over(vip_faults.host_killed(balancer, self.vip), TakeoverCause.HOST_KILLED, balancer, held)
+        self._fail_over(balancer_host_killed(balancer, self.vip), TakeoverCause.HOST_KILLED, balancer, held)
 
     def try_each_balancer(self) -> None:
         """Let each balancer hold the VIP, and freeze its HAProxy then, because each has its own check script."""
@@ -266,21 +210,14 @@ class VipRound:
 
     def _freeze(self, holder: Balancer) -> None:
         """Freeze HAProxy. The VIP may never return to this balancer, so only its log shows a lasting failure."""
-        earlier_obstacle = self._read_obstacle(holder)
-        freeze = vip_faults.haproxy_frozen(holder, self.vip)
+        earlier_obstacle = read_obstacle(self.stage, self.vip, holder)
+        freeze = haproxy_frozen(holder, self.vip)
         self._fail_over(freeze, TakeoverCause.HAPROXY_FROZEN, holder, [self.vip])
 
-        obstacle = self._read_obstacle(holder)
+        obstacle = read_obstacle(self.stage, self.vip, holder)
         if obstacle and obstacle != earlier_obstacle:
             text = f"keepalived was not ready for {self.vip.address} again after HAProxy had recovered: “{obstacle}”"
             self.notes.append(Note(KNOWN_RISK, text, (str(holder),)))
-
-    def _read_obstacle(self, balancer: Balancer) -> str:
-        instance = find_instances(self.stage, self.vip).get(balancer)
-        if instance is None:
-            return ""
-        log = read_recent_log(balancer)
-        return find_obstacle(select_lines(log, instance.name, instance.tracked.names))
 
     def _make_holder(self, standby: Balancer, holder: Balancer) -> bool:
         """Hand the VIP over to a standby. Return whether it still holds the VIP once its peers are back."""
@@ -301,15 +238,15 @@ class VipRound:
         with ExitStack() as faults:
             for rival in list_members(self.stage, self.vip):
                 if rival not in (standby, holder):
-                    faults.enter_context(self.stage.chaos.inject(vip_faults.keepalived_stopped(rival, self.vip)))
-            stop = vip_faults.keepalived_stopped(holder, self.vip)
+                    faults.enter_context(self.stage.chaos.inject(keepalived_stopped(rival, self.vip)))
+            stop = keepalived_stopped(holder, self.vip)
             self._fail_over(stop, TakeoverCause.HANDED_OVER, holder, [self.vip])
 
     def _fail_over(self, fault: Fault, how: TakeoverCause, failed: Balancer, vips: Sequence[Vip]) -> None:
         """Keep the fault on ``failed`` until others hold these VIPs and serve the clients, or the time is up."""
         with inject_after_sign_of_life(self.stage, fault, failed, self.vip):
             with self.stage.timeline.waiting("the VIP to be taken over"):
-                takeovers = [_await_takeover(self.stage, vip, how, failed) for vip in vips]
+                takeovers = [observe_takeover(self.stage, vip, how, failed) for vip in vips]
             self._next_fault_at = clock.now() + BETWEEN_FAULTS
             for takeover in takeovers:
                 if takeover.taken_after is None and self._was_restarted(failed, how):
@@ -347,88 +284,3 @@ class VipRound:
         if balancers:
             text = f"a failure of HAProxy while the balancer holds {self.vip.address}, because {why}"
             self.notes.append(Note(NOT_TESTED, text, tuple(map(str, balancers))))
-
-
-def _await_takeover(stage: Stage, vip: Vip, how: TakeoverCause, failed: Balancer) -> Takeover:
-    """Wait until whichever balancer takes the VIP after the latest fault."""
-    if successor := await_successor(stage, vip, failed, TAKEN_WITHIN):
-        successors = [successor]
-        taken_after = clock.now() - find_last_injection(stage.events).at
-    else:
-        # Without G7's failed check, nothing else shows that the outage is no recovery time.
-        stage.timeline.add(EventKind.NOTE, vip.address, "gave up waiting for a takeover", rules_out_recovery=True)
-        struck: set[str] = set()
-        for fault in stage.chaos.active:
-            struck.update(fault.targets)
-        successors = [balancer for balancer in list_members(stage, vip) if balancer.service not in struck]
-        taken_after = None
-
-    names = tuple(map(str, successors))
-    slow_hosts = {find_slow_balancer(stage.events, vip.address, str(failed), name) for name in names}
-    return Takeover(
-        address=vip.address,
-        failed=str(failed),
-        how=how,
-        successors=names,
-        taken_after=taken_after,
-        slow_hosts=tuple(sorted(slow_hosts)),
-    )
-
-
-def _watch_return(stage: Stage, takeover: Takeover, window: float) -> tuple[HolderChanges, float]:
-    """Watch the VIP after the failed balancer has returned. Return the result, and the seconds that it stands for."""
-    if takeover.taken_after is None:
-        reason = "the VIP was not taken over, so the balancer's return could not interrupt clients"
-        return HolderChanges(why_unknown=reason), window
-    if window > LONGEST_WATCH:
-        reason = f"keepalived may preempt up to {window:g} s after a restart; the watch ends at {LONGEST_WATCH:g} s"
-        return HolderChanges(why_unknown=reason), window
-
-    count_changes = partial(_count_holder_changes, stage, takeover.successors[0])
-    watched = _await_end_of_watch(stage, window, count_changes)
-    return count_changes(), watched
-
-
-def _count_holder_changes(stage: Stage, successor: str) -> HolderChanges:
-    """Count the changes on the timeline since the failed balancer was started again.
-
-    Two standbys with the same priority can both take the VIP for a moment. That belongs to the takeover.
-    """
-    address = stage.vip.address
-    injected_at = find_last_injection(stage.events).at
-    restarted_at = find_last_event(stage.events, EventKind.FAULT_HEALED).at
-    periods = stretches(stage.timeline.events, address, (injected_at, clock.now()))  # each has constant holders
-    sole_holders = [period.sole for period in periods]
-
-    if successor in sole_holders:
-        is_final_holder_unknown = periods[-1].sole is None and periods[-1].unknown
-        if not is_final_holder_unknown:
-            held_before = [index for index, each in enumerate(periods) if each.sole and each.start <= restarted_at]
-            first_index = max([sole_holders.index(successor), *held_before])
-            return HolderChanges(interruptions(periods[first_index:]))
-
-    history = "; ".join(period.describe(injected_at) for period in periods)
-    return HolderChanges(why_unknown=f"the holder of {address} after the restart is unknown: {history}")
-
-
-def _await_end_of_watch(stage: Stage, window: float, count_changes: Callable[[], HolderChanges]) -> float:
-    """Wait for ``window`` seconds, or until the VIP has come to rest after a preemption. Return the seconds waited."""
-    began = clock.now()
-    moves = 0
-    changed_at = began
-
-    def has_ended() -> bool:
-        nonlocal moves, changed_at
-        latest = count_changes().interruptions
-        if latest != moves:
-            moves = latest
-            changed_at = clock.now()
-        waited = clock.now() - began
-        has_come_to_rest = moves > 0 and clock.now() - changed_at >= AT_REST_AFTER
-        return waited >= seconds(window).seconds or (has_come_to_rest and waited >= SHORTEST_WATCH)
-
-    what = "a possible preemption by the restarted balancer"
-    with stage.timeline.waiting(what):
-        if not matches_in_time(has_ended, bool, what=what, within=seconds(window), every=0.5):
-            raise NoVerdict("the wait for a possible preemption timed out")
-    return min(window, round(clock.now() - began))

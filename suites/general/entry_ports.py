@@ -2,111 +2,30 @@
 
 A broker is taken down by closing its ports, which needs no boot. It is killed instead if the health checks do not
 notice. Each port of the entry point must then answer as often in a row as there are brokers.
-
-A port may refuse the test client on purpose, so one that does before any fault is listed as not tested if the files can
-explain that.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
 
-from pytest_rmqha.probes.ports.advertised_addresses import AdvertisedAddresses
-from pytest_rmqha.probes.ports.amqp_ports import (
-    AmqpPort,
-    await_health_checks,
-    find_unserved,
-    list_amqp_ports,
-    probe_port,
-)
+from pytest_rmqha.probes.ports.amqp_ports import AmqpPort, await_health_checks, find_unserved
+from pytest_rmqha.probes.ports.entry_survey import EntryPorts, survey_entry_ports
 from pytest_rmqha.probes.ports.plugin_ports import PluginPort
-from pytest_rmqha.probes.ports.port_gaps import find_port_gaps
-from pytest_rmqha.probes.ports.port_survey import PortSurvey, survey_ports
-from pytest_rmqha.testing import (
-    BROKER_KILL,
-    Budget,
-    Node,
-    Note,
-    Stage,
-    Symptom,
-    Workload,
-    experiment,
-    killed,
-    ports_closed,
-    seconds,
-)
-from pytest_rmqha.testing.files import VariableGap
-from pytest_rmqha.testing.stack import ClientProtocol
-
-WATCH_SELECTIVE_PORT = seconds(3)
-"""Used for a port that may refuse the test client on purpose."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class EntryPorts:
-    """What became of the AMQP ports, and in ``plugins`` of all others."""
-
-    working: Sequence[AmqpPort]
-    unreachable: Sequence[AmqpPort]
-    """These served no client even before the faults."""
-    needed_brokers: Mapping[AmqpPort, Sequence[str]]
-    """By port, the brokers without which it serves no client."""
-    notes: Sequence[Note]
-    within: Budget
-    plugins: PortSurvey
-    amqp_gaps: Sequence[VariableGap] = ()
-    """The ports with these gaps, and those with ``plugin_gaps``, are left out."""
-    plugin_gaps: Sequence[VariableGap] = ()
+from pytest_rmqha.probes.ports.port_survey import PortSurvey
+from pytest_rmqha.testing import Node, Stage, Symptom, Workload, experiment, killed, ports_closed
 
 
 @experiment(seconds=12, faults=[ports_closed, killed], symptoms=[Symptom.CONNECTIONS_SERVED])
 def try_ports_without_each_broker(stage: Stage) -> EntryPorts:
     """Try every port of the entry point without a fault, and then while each broker is down."""
     workload = stage.workload()
-    within = seconds(stage.objectives(BROKER_KILL, "connecting"))
     workload.prepare()
-    all_ports, notes = list_amqp_ports(stage)
-    ports = [port for port in all_ports if not find_port_gaps(stage, [port.endpoint.port])]
+    ports = survey_entry_ports(stage, workload)
 
-    # First without a fault: a port that fails now says nothing about failover.
-    unreachable = []
-    for port in ports:
-        timeout = WATCH_SELECTIVE_PORT if port.may_refuse else within
-        if not probe_port(stage, workload, port, timeout):
-            unreachable.append(port)
-    working = [port for port in ports if port not in unreachable]
-    survey = survey_ports(stage, within)
-    plugin_gaps = _omit_ports_with_gaps(stage, survey)
-
-    needed_brokers = defaultdict(list)
     for node in stage.cluster.nodes:
-        unserved, unanswered = _try_ports_without(stage, node, workload, working, survey)
-        for port in unserved:
-            needed_brokers[port].append(str(node))
-        survey.record(node, unanswered)
-
-    return EntryPorts(
-        working=working,
-        unreachable=unreachable,
-        needed_brokers=needed_brokers,
-        notes=notes,
-        within=within,
-        plugins=survey,
-        amqp_gaps=find_port_gaps(stage, [port.endpoint.port for port in all_ports]),
-        plugin_gaps=plugin_gaps,
-    )
-
-
-def _omit_ports_with_gaps(stage: Stage, survey: PortSurvey) -> Sequence[VariableGap]:
-    """Remove the ports that cannot be judged from the survey. Return the gaps of those for messaging."""
-    omitted = [port for port in (*survey.working, *survey.dead) if find_port_gaps(stage, [port.number])]
-    survey.working = [port for port in survey.working if port not in omitted]
-    survey.dead = {port: failure for port, failure in survey.dead.items() if port not in omitted}
-    if any(port.protocol is ClientProtocol.STREAM for port in omitted):  # the brokers may advertise it
-        survey.advertised = AdvertisedAddresses()
-    return find_port_gaps(stage, [port.number for port in omitted if not port.is_management])
+        unserved, unanswered = _try_ports_without(stage, node, workload, ports.working, ports.plugins)
+        ports.record(node, unserved, unanswered)
+    return ports
 
 
 def _try_ports_without(

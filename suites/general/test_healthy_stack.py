@@ -11,19 +11,13 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pytest_rmqha.probes.definitions.alternate_exchanges import check_alternates
+from pytest_rmqha.probes.clients.connection_sample import CONNECTIONS, ConnectionSample
 from pytest_rmqha.probes.definitions.declared_resources import judge_resources
 from pytest_rmqha.probes.definitions.full_queues import fill_bounded_queues, list_fill_coverage
 from pytest_rmqha.probes.definitions.queue_warnings import read_warnings
-from pytest_rmqha.probes.definitions.routes import (
-    check_exchange_types,
-    check_routes,
-    count_routes,
-    find_missing_types,
-    publish_on_routes,
-)
-from pytest_rmqha.probes.definitions.shovels import follow_shovels
+from pytest_rmqha.probes.definitions.routing import try_routing
 from pytest_rmqha.probes.ports.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
+from pytest_rmqha.probes.ports.open_endpoints import EndpointFindings, GuestLogin, is_probed_as_guest
 from pytest_rmqha.probes.ports.port_gaps import require_no_gap, require_no_omitted_rule
 from pytest_rmqha.probes.queues.queue_checks import list_dropping_queues, require_judged
 from pytest_rmqha.testing import (
@@ -32,7 +26,6 @@ from pytest_rmqha.testing import (
     NOT_TESTED,
     Count,
     Diagnoser,
-    LeasedStack,
     Note,
     Outcome,
     Severity,
@@ -46,17 +39,9 @@ from pytest_rmqha.testing import (
     require_testable,
     scenario,
 )
-from pytest_rmqha.testing.queues import read_inventory, user_queues
 from pytest_rmqha.testing.run import Run, deselect
 
-from .healthy_stack import (
-    BUSIEST_SHARE,
-    CONNECTIONS,
-    GuestLogin,
-    HealthyStack,
-    inspect_healthy_stack,
-    is_probed_as_guest,
-)
+from .healthy_stack import HealthyStack, inspect_healthy_stack
 from .spare_brokers import SpareBrokers, try_spare_brokers
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
@@ -89,13 +74,14 @@ def test_declared_objects_exist_on_every_node(resources, idle_clients, rmq_diagn
 def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, queues, rmq_note):
     """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
     baseline = rmq_observe(inspect_healthy_stack)
+    reported = baseline.queues
 
-    rmq_note(*baseline.notes, *baseline.unjudged)
-    require_testable(baseline.queues or baseline.unread_queues, "lossy_queues in the agreement matches every queue")
-    if baseline.queues:
-        judge(queues.check_replicas(baseline.queues, len(baseline.nodes)))
-    require(not baseline.unread_queues, f"no broker reported the replicas of {format_list(baseline.unread_queues)}")
-    require_judged(baseline.unjudged)
+    rmq_note(*reported.notes, *reported.unjudged)
+    require_testable(reported.read or reported.unread, "lossy_queues in the agreement matches every queue")
+    if reported.read:
+        judge(queues.check_replicas(reported.read, len(baseline.connections.brokers)))
+    require(not reported.unread, f"no broker reported the replicas of {format_list(reported.unread)}")
+    require_judged(reported.unjudged)
 
 
 @scenario(
@@ -107,37 +93,36 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, qu
     on_servers=True,
     observes=[inspect_healthy_stack, try_spare_brokers],
 )
-def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(
-    rmq_observe, rmq_stack, rmq_diagnose, rmq_note
-):
+def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(rmq_observe, rmq_stack, rmq_note):
     """With no fault, 12 connections must all open. If a broker gets none, or more than 67 %, that is a known risk.
     The preferred brokers are then taken down, and each of the others must receive clients."""
     baseline = rmq_observe(inspect_healthy_stack)
 
-    require(baseline.direct, "a broker could not be reached directly, so the entry point cannot be judged")
+    reason = "a broker could not be reached directly, so the entry point cannot be judged"
+    require(baseline.connections.is_reachable, reason)
     rmq_note(*baseline.untried_standbys)
-    judge(check_connections_served(baseline, rmq_diagnose))
-    imbalance = baseline.describe_imbalance(BUSIEST_SHARE)
-    if not imbalance:
+    judge(check_connections_served(baseline, rmq_observe.diagnose))
+    if not baseline.connections.imbalance:
         return
 
-    rmq_note(describe_preference(baseline, rmq_stack))
+    rmq_note(describe_preference(baseline.connections, rmq_observe.diagnose))
     spares = rmq_observe(try_spare_brokers) if rmq_stack.disposable else None
     if spares and spares.is_conclusive:
-        judge(check_spare_brokers(spares, baseline, rmq_diagnose))
+        judge(check_spare_brokers(spares, baseline, rmq_observe.diagnose))
     else:
         why = "the health checks do not notice closed ports" if spares else "G6 takes no server down"
         rmq_note(Note(NOT_TESTED, f"whether each other broker takes the preferred one's clients, because {why}"))
-    judge(check_backups_are_up(baseline, rmq_diagnose))
+    judge(check_backups_are_up(baseline, rmq_observe.diagnose))
 
 
 def check_connections_served(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
-    all_served = baseline.served == CONNECTIONS
-    reason = f"{baseline.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
-    if baseline.by_broker:
-        reason += f"; connections by broker: {format_names(baseline.by_broker)}"
+    sample = baseline.connections
+    all_served = sample.served == CONNECTIONS
+    reason = f"{sample.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
+    if sample.by_broker:
+        reason += f"; connections by broker: {format_names(sample.by_broker)}"
     diagnosis = None if all_served else diagnose(Symptom.CONNECTIONS_SERVED, baseline.holders)
-    count = Count(baseline.served, "connections", limit=CONNECTIONS, is_minimum=True)
+    count = Count(sample.served, "connections", limit=CONNECTIONS, is_minimum=True)
     return check(
         "connections_through_the_vip", all_served, reason, diagnosis, count, timed=True, severity=Severity.OUTAGE
     )
@@ -149,13 +134,14 @@ def check_backups_are_up(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict
     return check("backup_brokers_are_up", not baseline.not_ready, reason, diagnose(Symptom.UNUSED_BROKER), timed=True)
 
 
-def describe_preference(baseline: HealthyStack, stack: LeasedStack) -> Note:
+def describe_preference(sample: ConnectionSample, diagnose: Diagnoser) -> Note:
     """Return the known risk of an imbalance, with the lines that can cause it."""
-    shares = format_names({node: baseline.by_broker.get(node, 0) for node in baseline.nodes})
+    shares = format_names({node: sample.by_broker.get(node, 0) for node in sample.brokers})
     text = (
         f"clients from one address are spread unevenly ({shares}), so one broker's failure can disconnect most of them"
     )
-    lines = stack.suspects([Symptom.CONNECTIONS_SPREAD])
+    diagnosis = diagnose(Symptom.CONNECTIONS_SPREAD)
+    lines = diagnosis.locations if diagnosis else ()
     return Note(KNOWN_RISK, text, tuple(f"{line.text} ({line.position})" for line in lines))
 
 
@@ -178,32 +164,32 @@ def check_spare_brokers(spares: SpareBrokers, baseline: HealthyStack, diagnose: 
     on_servers=True,
     observes=[inspect_healthy_stack],
 )
-def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diagnose):
+def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe):
     """AMQP and the management API must refuse guest:guest; the API and HAProxy's statistics must require a login."""
-    baseline = rmq_observe(inspect_healthy_stack)
+    endpoints = rmq_observe(inspect_healthy_stack).endpoints
 
-    require(baseline.endpoints_answered, "no endpoint responded")
+    require(endpoints.answered, "no endpoint responded")
     require(
-        baseline.guest_by_amqp != GuestLogin.UNKNOWN,
+        endpoints.guest_by_amqp != GuestLogin.UNKNOWN,
         "the broker's response did not show whether guest can log in over AMQP",
     )
 
-    judge(*check_endpoints(baseline, rmq_diagnose))
+    judge(*check_endpoints(endpoints, rmq_observe.diagnose))
 
-    require_no_gap(baseline.endpoint_gaps)
-    require_no_omitted_rule(baseline.omitted_rules)
-    unread = "; ".join(baseline.unread)
+    require_no_gap(endpoints.gaps)
+    require_no_omitted_rule(endpoints.omitted_rules)
+    unread = "; ".join(endpoints.unread)
     require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
 
 
-def check_endpoints(baseline: HealthyStack, diagnose: Diagnoser) -> Iterator[Verdict]:
+def check_endpoints(endpoints: EndpointFindings, diagnose: Diagnoser) -> Iterator[Verdict]:
     """Yield a failure for each kind of open endpoint, because each has lines of its own, or else one pass."""
-    if not baseline.open_endpoints:
-        reason = baseline.access.describe()
+    if not endpoints.open_endpoints:
+        reason = endpoints.access.describe()
         yield check("no_open_doors", True, reason, count=Count(0, "endpoints"), severity=Severity.EXPOSURE)
 
     findings_by_symptom: dict[Symptom, dict[str, str]] = {}
-    for address, finding in baseline.open_endpoints.items():
+    for address, finding in endpoints.open_endpoints.items():
         symptom = Symptom.DEFAULT_LOGIN if is_probed_as_guest(address) else Symptom.OPEN_PAGE
         findings_by_symptom.setdefault(symptom, {})[address] = finding
     for symptom, findings in findings_by_symptom.items():
@@ -224,17 +210,10 @@ def check_endpoints(baseline: HealthyStack, diagnose: Diagnoser) -> Iterator[Ver
 def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     """One message is published on each of the user's bindings through each broker. Each broker must route it.
     Each shovel within the cluster must deliver the messages that are published to its source."""
-    with user_queues(rmq_stage) as declared:
-        inventory = read_inventory(rmq_stage, declared.queues)
-        shovels = follow_shovels(rmq_stage, inventory)
-        results, notes = publish_on_routes(rmq_stage, inventory)
-    missing_types = find_missing_types(rmq_stage.cluster.nodes, inventory)
+    verdicts, notes = try_routing(rmq_stage)
 
-    rmq_note(*notes, *shovels.notes)
-    routes = check_routes(results, count_routes(inventory))
-    types = check_exchange_types(missing_types, rmq_stage.stack)
-    alternates = check_alternates(inventory, rmq_stage.stack.configuration)
-    judge(types, routes, *alternates, *shovels.verdicts, *shovels.defects)
+    rmq_note(*notes)
+    judge(*verdicts)
 
 
 @scenario(

@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.probes.queues.leader_kills import LeaderKills
 from pytest_rmqha.probes.queues.leader_loss import Round
 from pytest_rmqha.probes.queues.queue_checks import QueueChecks, require_judged
+from pytest_rmqha.probes.queues.round_load import CROWD, CROWD_WITHIN, SERVED_WITHIN
 from pytest_rmqha.testing import (
     BROKER_KILL,
     STALL_SYMPTOMS,
-    Budgets,
-    Checker,
     Diagnoser,
+    Oracle,
     Symptom,
     build_checkers,
     check,
@@ -29,7 +30,7 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-from .queue_leader_killed import CROWD, CROWD_WITHIN, SERVED_WITHIN, LeaderKills, kill_leaders_of_user_queues
+from .queue_leader_killed import kill_leaders_of_user_queues
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 
@@ -42,19 +43,19 @@ pytestmark = pytest.mark.rmq_requires("two_nodes")
     on_servers=True,
     observes=[kill_leaders_of_user_queues],
 )
-def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_diagnose, queues, rmq_note):
+def test_each_durable_queue_outlives_its_home_node(rmq_observe, queues, rmq_note):
     """The node that leads one of each kind of the user's queues gets SIGKILL under load, and is started again.
     Each queue must get a new leader, resynchronise its replicas and lose no confirmed message."""
     kills = rmq_observe(kill_leaders_of_user_queues)
 
-    rmq_note(*kills.notes)
+    rmq_note(*kills.list_notes())
     for kill in kills.rounds:
         judge(
             queues.check_leaders(kill),
-            queues.check_synchronised(kill, rmq_diagnose(Symptom.SYNCHRONISED)),
+            queues.check_synchronised(kill, rmq_observe.diagnose(Symptom.SYNCHRONISED)),
             queues.check_live_messages(kill),
         )
-        verify(kill.history, *build_checkers_except_loss(rmq_budget, choose_diagnoser(kill, queues, rmq_diagnose)))
+        verify_service_except_loss(rmq_observe, kill, queues)
     require_every_kind(kills)
 
 
@@ -66,17 +67,17 @@ def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_
     on_servers=True,
     observes=[kill_leaders_of_user_queues],
 )
-def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queues, rmq_note):
+def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, queues, rmq_note):
     """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
     No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed.
     A shovel within the cluster must lose no confirmed message when the node that runs it gets SIGKILL."""
     kills = rmq_observe(kill_leaders_of_user_queues)
 
-    rmq_note(*kills.notes)
+    rmq_note(*kills.list_notes())
     judge(
         queues.check_backlog(kills.rounds),
-        queues.check_timers(kills.plan.targets, *rmq_budget.objectives.longest_absence),
-        *kills.shovel_verdicts,
+        queues.check_timers(kills.plan.targets, *rmq_observe.budget.objectives.longest_absence),
+        *kills.shovels.verdicts,
     )
     require_every_kind(kills)
 
@@ -89,7 +90,7 @@ def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queu
     on_servers=True,
     observes=[kill_leaders_of_user_queues],
 )
-def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagnose, queues):
+def test_remaining_brokers_serve_all_clients(rmq_observe, queues):
     """The leader of the user's queues gets SIGKILL, and stays down until the health checks have finished reacting.
     Publishers must then get confirms, and 24 new clients connect. A queue without a leader is left to G4."""
     kills = rmq_observe(kill_leaders_of_user_queues)
@@ -97,11 +98,11 @@ def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagno
     for kill in kills.rounds:
         outcome = "served" if kill.served_again else "not served"
         reason = f"publishers were {outcome} within {with_grace(SERVED_WITHIN)} while {kill.victim} was down"
-        diagnosis = diagnose_all(choose_diagnoser(kill, queues, rmq_diagnose), STALL_SYMPTOMS[BROKER_KILL])
+        diagnosis = diagnose_all(choose_diagnoser(kill, queues, rmq_observe.diagnose), STALL_SYMPTOMS[BROKER_KILL])
         publishers = check("survivors_serve_publishers", kill.served_again, reason, diagnosis)
 
         reason = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was down; all are required"
-        diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SERVED)
+        diagnosis = rmq_observe.diagnose(Symptom.CONNECTIONS_SERVED)
         clients = check("survivors_accept_clients", kill.crowd == CROWD, reason, diagnosis)
 
         judge(
@@ -109,7 +110,7 @@ def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagno
             mark_time_limit(publishers, SERVED_WITHIN),
             queues.check_live_messages(kill),
         )
-        verify(kill.history, *build_checkers_except_loss(rmq_budget, choose_diagnoser(kill, queues, rmq_diagnose)))
+        verify_service_except_loss(rmq_observe, kill, queues)
     reason = (
         "the health checks were still reacting when the broker had to return. "
         "Shorten their intervals in every backend of the brokers, including that of the management port"
@@ -125,10 +126,11 @@ def choose_diagnoser(kill: Round, queues: QueueChecks, diagnose: Diagnoser) -> D
     return lambda _symptom, host=None: diagnosis
 
 
-def build_checkers_except_loss(budget: Budgets, diagnose: Diagnoser) -> list[Checker]:
-    """Omit the check for loss: ``QueueChecks`` makes it, and can name the queue's own lines."""
-    _loss, *others = build_checkers(budget, BROKER_KILL, diagnose, prober=False)
-    return others
+def verify_service_except_loss(oracle: Oracle, kill: Round, queues: QueueChecks) -> None:
+    """Make the standard checks, except that for loss: ``QueueChecks`` makes it, and can name the queue's own lines."""
+    diagnose = choose_diagnoser(kill, queues, oracle.diagnose)
+    _loss, *others = build_checkers(oracle.budget, BROKER_KILL, diagnose, prober=False)
+    verify(kill.history, *others)
 
 
 def require_every_kind(kills: LeaderKills) -> None:

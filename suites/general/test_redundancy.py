@@ -6,9 +6,14 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_rmqha.probes.redundancy import judge_brokers, judge_defects, judge_pods
-from pytest_rmqha.testing import scenario
+from pytest_rmqha.probes.redundancy import check_brokers, check_pods
+from pytest_rmqha.testing import NOT_TESTED, Note, judge, scenario
 from pytest_rmqha.testing.run import Run
+
+NO_MAJORITY = (
+    "network partitions and the other scenarios that need three brokers. Of two brokers, neither has a majority, "
+    "so in a partition both may confirm messages that one of them later discards"
+)
 
 
 @scenario(
@@ -22,7 +27,11 @@ from pytest_rmqha.testing.run import Run
 )
 def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. Losing any host must leave brokers that do not pause and have any needed majority."""
-    judge_brokers(Run(pytestconfig), rmq_note)
+    run = Run(pytestconfig)
+
+    judge(check_brokers(run))
+    if len(run.topology.brokers) == 2:
+        rmq_note(Note(NOT_TESTED, NO_MAJORITY))
 
 
 @scenario(
@@ -36,7 +45,7 @@ def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq
 )
 def test_pods_keep_their_data_and_start_again(pytestconfig: pytest.Config) -> None:
     """Only the resources are read. The data must outlive a pod, and no pod may wait for one that waits for it."""
-    judge_pods(Run(pytestconfig))
+    judge(*check_pods(Run(pytestconfig)))
 
 
 @scenario(
@@ -50,4 +59,7 @@ def test_pods_keep_their_data_and_start_again(pytestconfig: pytest.Config) -> No
 )
 def test_files_prove_no_loss_and_no_outage(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. A defect of the plan fails even if no fault shows it, unless a deviation accepts it."""
-    judge_defects(Run(pytestconfig), rmq_note)
+    verdicts, conditions = Run(pytestconfig).check_defects()
+
+    rmq_note(*conditions)
+    judge(*verdicts)

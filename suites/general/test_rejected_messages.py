@@ -23,7 +23,7 @@ def test_rejected_message_reaches_its_dead_letter_queue(request, rmq_stage, rmq_
 
     letters = follow_dead_letters(rmq_stage)
 
-    verdicts = check_dead_letters(letters, defects, rmq_stage.stack.configuration)
+    verdicts = check_dead_letters(rmq_stage, letters, defects)
     if not verdicts:
         deselect(request.node, NOTHING_TO_REJECT, letters.notes)
     rmq_note(*letters.notes)

@@ -2,15 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.testing import (
-    BALANCER_FAILOVER,
-    Symptom,
-    build_checkers,
-    check_vip_stays,
-    judge,
-    scenario,
-    verify,
-)
+from pytest_rmqha.testing import BALANCER_FAILOVER, Symptom, check_vip_stays, judge, scenario
 
 from ..balancers.reload import reload_haproxy, require_reload
 
@@ -24,9 +16,7 @@ pytestmark = pytest.mark.rmq_requires("two_nodes", "proxy_amqp", "haproxy", "quo
     runs_with="balancers",
     observes=[reload_haproxy],
 )
-def test_reload_of_haproxy_loses_no_messages_and_keeps_the_vip(
-    request, rmq_observe, rmq_budget, rmq_diagnose, rmq_note
-):
+def test_reload_of_haproxy_loses_no_messages_and_keeps_the_vip(request, rmq_observe, rmq_note):
     """HAProxy's master gets SIGUSR2 under load. The VIP must stay, and clients must be served without a long pause.
     A setting that cuts the established sessions is a known risk."""
     reload = require_reload(request.node, rmq_observe(reload_haproxy))
@@ -34,4 +24,4 @@ def test_reload_of_haproxy_loses_no_messages_and_keeps_the_vip(
     rmq_note(*reload.list_risks(), *reload.untried)
     if vip_checks := check_vip_stays(reload.holders, reload.vip_moves):
         judge(*vip_checks)
-    verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose, symptoms=[Symptom.RELOAD]))
+    rmq_observe.verify_service(reload.history, situation=BALANCER_FAILOVER, symptoms=[Symptom.RELOAD])

@@ -18,7 +18,7 @@ from pytest_rmqha.testing.run import deselect
 def test_users_can_log_in_through_the_entry_point(request, rmq_stage, rmq_note):
     """A stand-in for each user that has permissions, except guest, logs in. At least one must be admitted."""
     logins = list_logins(rmq_stage)
-    other_users = find_other_users(rmq_stage.stack)
+    other_users = find_other_users(rmq_stage)
     notes = [Note(NOT_TESTED, f"the logins of users that come from {other_users}")] if other_users else []
     if not logins:  # G10 fails if the definitions declare users, and give permissions to none
         deselect(request.node, "requires a user other than guest that has permissions", notes)
@@ -31,4 +31,4 @@ def test_users_can_log_in_through_the_entry_point(request, rmq_stage, rmq_note):
         f"{other_users}. Add a user with permissions that may log in from other hosts to the definitions"
     )
     require_testable(results.admitted or not other_users, reason)
-    judge(check_logins(results, rmq_stage.stack))
+    judge(check_logins(rmq_stage, results))

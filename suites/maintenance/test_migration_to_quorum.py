@@ -8,6 +8,8 @@ from urllib.parse import quote
 
 import pytest
 
+from pytest_rmqha.probes.brokers.shovel_plugin import shovel_plugin_enabled
+from pytest_rmqha.probes.queues.message_counts import await_empty
 from pytest_rmqha.testing import (
     BROKER_KILL,
     Cluster,
@@ -44,21 +46,6 @@ OLD = "orders.mirrored"
 NEW = "orders.quorum"
 OLD_CONSUMER = f"c.{OLD}"  # the name that the workload gives to the consumer of that queue
 SHOVEL = "old-to-new"
-PLUGIN = "rabbitmq_shovel"
-IS_PLUGIN_RUNNING = f"lists:keymember({PLUGIN}, 1, application:which_applications())."
-"""Erlang that returns whether the plugin is among the running applications."""
-ENABLED_PLUGINS = "element(2, application:get_env(rabbit, enabled_plugins_file))."
-"""Erlang that returns the path of the file that lists the enabled plugins."""
-DISABLE_PLUGIN = f'[ ! -e "$1.kept" ] || {{ rabbitmq-plugins disable {PLUGIN}; mv "$1.kept" "$1"; }}'
-"""Disables the plugin and restores the plugins file $1 from its copy. Without a copy, it does nothing.
-
-The copy is needed because ``rabbitmq-plugins`` drops the file's comments.
-"""
-COUNT_MESSAGES = (
-    "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{vhost}>>, queue, <<{queue}>>)), "
-    "proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]))."
-)
-"""Erlang that counts ready and unacknowledged messages. The management API reports them several seconds late."""
 
 
 @scenario(
@@ -169,44 +156,6 @@ def check_replicas(new: Replicas, required: int) -> Verdict:
 
 
 @contextlib.contextmanager
-def shovel_plugin_enabled(cluster: Cluster) -> Iterator[dict[str, bool]]:
-    """Enable the shovel plugin within the block, one broker at a time, where it is disabled.
-
-    Yield for each of those brokers whether the plugin started without a restart.
-    """
-    disabled_on = [node for node in cluster.nodes if not _runs_shovels(node)]
-    process_ids = {node: _read_process_id(node) for node in disabled_on}
-    try:
-        for node in disabled_on:
-            file = _find_plugins_file(node)
-            node.run("cp", "-p", file, f"{file}.kept")
-            node.run("rabbitmq-plugins", "enable", PLUGIN)
-
-        started = {}
-        for node, process_id in process_ids.items():
-            started[str(node)] = _runs_shovels(node) and _read_process_id(node) == process_id
-        yield started
-    finally:
-        cluster.at_once(_disable_plugin, disabled_on)
-
-
-def _disable_plugin(node: Node) -> None:
-    node.run("sh", "-ec", DISABLE_PLUGIN, "sh", _find_plugins_file(node))
-
-
-def _runs_shovels(node: Node) -> bool:
-    return node.evaluate(IS_PLUGIN_RUNNING).strip() == "true"
-
-
-def _read_process_id(node: Node) -> str:
-    return node.evaluate("os:getpid().").strip()
-
-
-def _find_plugins_file(node: Node) -> str:
-    return node.evaluate(ENABLED_PLUGINS).strip().strip('"')
-
-
-@contextlib.contextmanager
 def shovel_running(cluster: Cluster) -> Iterator[None]:
     """Run a shovel from the old queue to the new one. A URI without a host bypasses balancers and logins."""
     vhost = quote(cluster.vhost, safe="")
@@ -226,18 +175,6 @@ def shovel_running(cluster: Cluster) -> Iterator[None]:
         yield
     finally:
         cluster.any_answering().api.ask("DELETE", path, timeout=15)
-
-
-def await_empty(cluster: Cluster, queue: str) -> int:
-    """Wait until the queue has no ready or unacknowledged messages, and return its count."""
-    return await_match(
-        lambda: count_messages(cluster, queue),
-        lambda count: count == 0,
-        what=f"the shovel to empty {queue}",
-        within=seconds(60),
-        ignore=(ToolFailed,),
-        error=InvariantNotUpheld,
-    )
 
 
 def delete_old_queue(cluster: Cluster) -> tuple[str, ...]:
@@ -271,17 +208,3 @@ def _exists_on(node: Node, path: str) -> bool:
     except KeyError:  # HTTP 404
         return False
     return True
-
-
-def count_messages(cluster: Cluster, queue: str) -> int:
-    """Return the message count from the queue process itself (0.2 s). Raise ToolFailed if it reports none."""
-    expression = COUNT_MESSAGES.format(vhost=_to_erlang_bytes(cluster.vhost), queue=_to_erlang_bytes(queue))
-    output = cluster.any_answering().evaluate(expression).strip()
-    if not output.isdecimal():
-        raise ToolFailed(f"could not read the message count of {queue}: {output[:100]!r}")
-    return int(output)
-
-
-def _to_erlang_bytes(text: str) -> str:
-    """Format a text as the content of an Erlang binary, which needs no quoting: "ab" becomes ``97,98``."""
-    return ",".join(str(byte) for byte in text.encode())

@@ -2,37 +2,54 @@
 
 One experiment makes two passes: ``forward`` applies the new files step by step, and ``back`` restores the old ones.
 Each step is *held* for a while, so that a timer in the new files can expire before the next step begins.
+
+Every run collects this module, so a function imports the feature only when it runs.
 """
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_rmqha.rollout.rollout_pass import check_healthy
-from pytest_rmqha.rollout.step_checks import check_backlogs
 from pytest_rmqha.testing import (
     INTEGRITY_CHECKERS,
     KNOWN_RISK,
     NOT_TESTED,
     Note,
+    Stage,
+    drained_and_stopped,
+    experiment,
+    haproxy_reloaded,
     judge,
+    keepalived_reloaded,
+    kept_down,
     nothing_confirmed_is_lost,
+    proxy_stopped,
     require,
     scenario,
+    together,
 )
 
-from .rollout import roll_out_and_back
-from .rollout_checks import (
-    BY_HAND,
-    check_applied,
-    check_steps,
-    list_compared,
-    list_short_holds,
-    record_runbook,
-)
+if TYPE_CHECKING:
+    from pytest_rmqha.rollout.round_trip import RolloutAndRollback
 
 pytestmark = [
     pytest.mark.rmq_requires("rollout", "majority", "all_disc"),
     pytest.mark.rmq_fresh_cluster,
 ]
+
+
+@experiment(
+    seconds=150,
+    faults=[drained_and_stopped, proxy_stopped, kept_down, haproxy_reloaded, keepalived_reloaded, together],
+    under_load=True,
+)
+def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
+    """Roll the tested files out under load, roll them back, and compare each end state with a fresh boot."""
+    from pytest_rmqha.rollout import round_trip
+
+    return round_trip.roll_out_and_back(stage)
 
 
 @scenario(
@@ -41,9 +58,12 @@ pytestmark = [
     situation="change rolled out and back",
     observes=[roll_out_and_back],
 )
-def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
+def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_note, request):
     """New files are applied under load: the definitions, then each changed proxy (standby first), then each broker.
     Each step must end healthy, within the outage limits and with one VIP holder; no confirmed message may be lost."""
+    from pytest_rmqha.rollout.round_trip_checks import check_steps, list_short_holds, record_runbook
+    from pytest_rmqha.rollout.step_checks import check_backlogs
+
     rollout = rmq_observe(roll_out_and_back)
 
     record_runbook(request.node, rollout, rollout.forward)
@@ -52,7 +72,8 @@ def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rm
     standard_history = rollout.history.only(lambda name: name in rollout.standard_streams)
     safety = [nothing_confirmed_is_lost(rollout.history)]
     safety += [checker(standard_history) for checker in INTEGRITY_CHECKERS]
-    judge(*check_steps(rollout, rollout.forward, rmq_budget, "rollout"), *safety, check_backlogs(rollout.backlogs))
+    steps = check_steps(rollout, rollout.forward, rmq_observe.budget, "rollout")
+    judge(*steps, *safety, check_backlogs(rollout.backlogs))
 
 
 @scenario(
@@ -63,6 +84,8 @@ def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rm
 )
 def test_the_rollout_ends_like_a_fresh_boot(rmq_observe, rmq_note):
     """After new files are applied host by host, the running settings and definitions must match a fresh boot."""
+    from pytest_rmqha.rollout.round_trip_checks import check_applied, list_compared
+
     rollout = rmq_observe(roll_out_and_back)
 
     require(rollout.applied is not None, "the rollout stopped before its end (R7)")
@@ -76,9 +99,12 @@ def test_the_rollout_ends_like_a_fresh_boot(rmq_observe, rmq_note):
     situation="change rolled out and back",
     observes=[roll_out_and_back],
 )
-def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
+def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_note, request):
     """After a rollout, the old files are restored under load: each changed broker, each proxy, then the definitions.
     Each step must end healthy and, if the rollout was complete, stay within the outage limits with one VIP holder."""
+    from pytest_rmqha.rollout.rollout_pass import check_healthy
+    from pytest_rmqha.rollout.round_trip_checks import BY_HAND, check_steps, record_runbook
+
     rollout = rmq_observe(roll_out_and_back)
 
     record_runbook(request.node, rollout, rollout.back)
@@ -91,4 +117,4 @@ def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_budget, r
         rmq_note(Note(NOT_TESTED, "the outages of the rollback, which undid only the steps up to the failed one"))
         judge(check_healthy(rollout.back, "rollback"))
     else:
-        judge(*check_steps(rollout, rollout.back, rmq_budget, "rollback"))
+        judge(*check_steps(rollout, rollout.back, rmq_observe.budget, "rollback"))

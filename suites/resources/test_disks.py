@@ -4,17 +4,21 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.probes.resources.disks import (
+    SELF_RECOVERY,
+    await_disk_alarm,
+    await_free_space_below,
+    await_self_recovery,
+    read_own_state,
+)
 from pytest_rmqha.testing import (
     BROKER_KILL,
     KNOWN_RISK,
     REJOIN,
     ClientEventKind,
-    Node,
     Note,
-    NoVerdict,
     ServiceState,
     Stage,
-    await_match,
     check,
     check_time,
     clock,
@@ -43,7 +47,6 @@ MAX_MESSAGES = 4000
 PUBLISHER = "p.quorum.backlog"  # the name that the workload gives to the publisher of quorum.backlog
 FULL_FOR = 15  # seconds
 STALLED_FOR = 30  # seconds
-SELF_RECOVERY = seconds(25)  # a broker that has not recovered by then is restarted
 
 
 @scenario(
@@ -65,7 +68,7 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage):
         return was_blocked(rmq_stage) or not workload.status()["streams"][PUBLISHER]["alive"]
 
     with rmq_stage.chaos.inject(disk_filled(leader, leave=initial_free)):
-        await_free_space_report(leader, initial_free)
+        await_free_space_below(leader, initial_free + HEADROOM)
         workload.publish(workload.queue, body=MESSAGE_BYTES, limit=MAX_MESSAGES, rate=100, window=20, reconnect=False)
         poll_until(has_stopped_publishing, bool, what="the publisher to be blocked", within=seconds(90))
         is_blocked = was_blocked(rmq_stage)
@@ -107,14 +110,10 @@ def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_note):
         with rmq_stage.chaos.inject(disk_filled(leader)):
             watch_for(FULL_FOR, "the full disk")
             freed_at = clock.now()
-        problems = poll_until(
-            rmq_stage.stack.steady.problems,
-            lambda remaining: not remaining,
-            what=f"{leader} to recover by itself",
-            within=SELF_RECOVERY,
-        )
+        problems = await_self_recovery(rmq_stage, leader)
         if problems:
-            kill = replace(killed(rmq_stage.cluster, leader), in_effect=lambda: has_exited(leader))
+            kill = killed(rmq_stage.cluster, leader)
+            kill = replace(kill, in_effect=lambda: leader.state() == ServiceState.STOPPED)
             with rmq_stage.chaos.inject(kill):
                 pass  # the heal starts the broker again
 
@@ -154,30 +153,6 @@ def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage):
     took = measure_stall_after(history, resumed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume after the stall", history=history))
     rmq_stage.verify_safety(history)
-
-
-def has_exited(node: Node) -> bool:
-    return node.state() == ServiceState.STOPPED
-
-
-def read_own_state(node: Node) -> dict[str, int]:
-    return dict(node.view()[node.name])
-
-
-def await_free_space_report(node: Node, free: int) -> None:
-    """Wait until the broker has seen the new free space. While there is plenty, it looks only every 10 s."""
-    await_match(
-        lambda: read_own_state(node)["disk_free"],
-        lambda reported: reported < free + HEADROOM,
-        what=f"{node} to notice its free disk space",
-        within=seconds(30),
-        error=NoVerdict,
-    )
-
-
-def await_disk_alarm(node: Node) -> None:
-    what = f"the disk alarm of {node}"
-    await_match(lambda: read_own_state(node)["disk_free_alarm"], bool, what=what, within=seconds(15), error=NoVerdict)
 
 
 def was_blocked(stage: Stage) -> bool:

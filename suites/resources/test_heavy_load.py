@@ -1,11 +1,11 @@
 """Load: a large backlog, and many clients that reconnect at once."""
 
 import math
-import re
 
 import pytest
 
 from pytest_rmqha.probes.clients import storm
+from pytest_rmqha.probes.queues.log_indexes import await_log_index, read_log_indexes
 from pytest_rmqha.probes.vip.vip_moves import takeover_time
 from pytest_rmqha.probes.waits import count_confirmed, time_match
 from pytest_rmqha.testing import (
@@ -13,7 +13,6 @@ from pytest_rmqha.testing import (
     COLD_START,
     REJOIN,
     Cluster,
-    HarnessError,
     Node,
     Stage,
     Workload,
@@ -38,7 +37,6 @@ MESSAGES = 100_000
 MISSED = 2000  # messages that the killed broker has to catch up on
 WINDOW = 2000  # messages that a client may have in flight
 LIVE = "live"  # a publisher that runs throughout
-LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')  # {<<"Last Log Index">>,102003}
 
 
 @scenario(
@@ -100,11 +98,11 @@ def kill_and_time_catch_up(stage: Stage, workload: Workload, leader: Node) -> fl
         successor = cluster.await_leader(QUEUE, other_than=leader, within=seconds(30))
         workload.publish_some(QUEUE, MISSED, stream="missed", host=successor.address, patience=60)
         require_all_confirmed(workload, "missed", MISSED)
-        indexes = read_log_indexes(cluster)
+        indexes = read_log_indexes(cluster, QUEUE)
         running = len(cluster.nodes) - 1
         require(len(indexes) == running, f"the log index of {QUEUE} could not be read on every running broker")
         started_at = clock.now()  # leaving the block starts the broker
-    return await_replicas(stage, max(indexes)) - started_at
+    return await_log_index(stage, QUEUE, max(indexes)) - started_at
 
 
 def restart_and_time_confirm(stage: Stage, workload: Workload) -> float:
@@ -115,27 +113,10 @@ def restart_and_time_confirm(stage: Stage, workload: Workload) -> float:
     return await_confirm(stage, workload, confirmed) - started_at
 
 
-def read_log_indexes(cluster: Cluster) -> list[int]:
-    """Return the last log index of each running replica. The management API calls one online while it is behind."""
-    status = cluster.any_answering().evaluate(f'rabbit_quorum_queue:status(<<"{cluster.vhost}">>, <<"{QUEUE}">>).')
-    return [int(index) for index in LOG_INDEX.findall(status)]
-
-
 def require_all_confirmed(workload: Workload, stream: str, sent: int) -> None:
     """Require a confirm for every message. ``publish_some`` also accepts a rejection, which leaves nothing to lose."""
     confirmed = count_confirmed(workload, stream)
     require(confirmed >= sent, f"{QUEUE} confirmed {confirmed} of the {sent} messages of stream {stream}; expected all")
-
-
-def await_replicas(stage: Stage, last: int) -> float:
-    """Return the time at which every replica's log had reached the index ``last``, or infinity."""
-
-    def is_synced() -> bool:
-        caught_up = [index for index in read_log_indexes(stage.cluster) if index >= last]
-        return len(caught_up) == len(stage.cluster.nodes)
-
-    what = f"every replica of {QUEUE} to catch up"
-    return time_match(stage, is_synced, bool, what, within=with_grace(seconds(60)), ignore=(HarnessError,))
 
 
 def await_confirm(stage: Stage, workload: Workload, before: int) -> float:

@@ -6,7 +6,13 @@ from collections.abc import Iterator
 import pytest
 
 from pytest_rmqha.probes.balancers.alarm_checks import await_reaction, list_alarm_checks
-from pytest_rmqha.probes.waits import await_counter, await_stable, count_confirms, note_held
+from pytest_rmqha.probes.resources.alarms import (
+    await_all_notified,
+    await_last_confirm,
+    find_unblocked,
+    publish_on_each_broker,
+)
+from pytest_rmqha.probes.waits import await_counter, count_confirms, note_held
 from pytest_rmqha.testing import (
     BROKER_KILL,
     MEMORY_ALARM,
@@ -14,28 +20,21 @@ from pytest_rmqha.testing import (
     Diagnosis,
     EventKind,
     InvariantNotUpheld,
-    Node,
-    NoVerdict,
-    Stage,
     Workload,
-    await_match,
     blame,
     build_safety_checkers,
     check,
     check_time,
     clock,
     disk_alarm,
-    find_clients,
     find_event,
     format_count,
     format_names,
     judge,
     killed,
-    list_client_events,
     measure_stall_after,
     memory_alarm,
     new_connections_are_served_within,
-    poll_until,
     require,
     scenario,
     seconds,
@@ -49,7 +48,6 @@ pytestmark = [
 
 QUEUE = "ha.backlog"
 BACKLOG = 500
-QUIET_PERIOD = 1.5  # seconds without a confirm after which no message is in flight
 
 
 @scenario(
@@ -104,9 +102,8 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage):
     judge(check_time("publishers_are_let_on", took, limit, "publishers", "resume after the alarm"))
 
     served = new_connections_are_served_within(rmq_stage.budget.of(MEMORY_ALARM, "connecting"))
-    verify(
-        workload.history, *build_safety_checkers(rmq_stage.diagnose), lambda history: blame(served(history), suspects)
-    )
+    safety = build_safety_checkers(rmq_stage.diagnose)
+    verify(workload.history, *safety, lambda history: blame(served(history), suspects))
 
 
 @scenario(
@@ -161,55 +158,8 @@ def suspecting(suspects: Diagnosis) -> Iterator[None]:
         raise
 
 
-def publish_on_each_broker(stage: Stage, workload: Workload, queue: str, prefix: str) -> dict[str, Node]:
-    """Connect a publisher directly to each broker, because one alarm must block them all. Return them by stream."""
-    brokers = {f"{prefix}.{node}": node for node in stage.cluster.nodes}
-    for stream, node in brokers.items():
-        workload.publish(queue, stream=stream, host=node.address, rate=20, window=100)
-    return brokers
-
-
-def await_all_notified(stage: Stage, method: str, publishers: set[str], since: float) -> float:
-    """Wait for every publisher to receive ``connection.<method>``, or fail. Return when the last one did."""
-
-    def read_times() -> dict[str, float]:
-        events = list_client_events(stage.events, method, since=since)
-        return {event.subject: event.at for event in events if event.subject in publishers}
-
-    what = f"every publisher to be {method}"
-    times = await_match(read_times, publishers.issubset, what=what, within=seconds(15), error=InvariantNotUpheld)
-    return max(times.values())
-
-
-def await_last_confirm(workload: Workload) -> int:
-    """Return the confirm count once it is stable, so that messages in flight are included."""
-    what = f"{QUIET_PERIOD:g} s without a new confirm"
-    return await_stable(
-        lambda: count_confirms(workload), QUIET_PERIOD, what=what, within=seconds(15), error=InvariantNotUpheld
-    )
-
-
 def consume_backlog(workload: Workload) -> int:
     workload.consume(QUEUE)
     what = f"{BACKLOG} messages to be consumed while publishers are blocked"
     within = seconds(15)
     return await_counter(workload, "backlog", "delivered", BACKLOG, what=what, within=within, error=InvariantNotUpheld)
-
-
-def find_unblocked(stage: Stage, workload: Workload, name: str) -> tuple[str, ...]:
-    """Connect a new publisher directly to each broker. Return the brokers that do not send ``connection.blocked``."""
-    brokers = publish_on_each_broker(stage, workload, workload.queue, name)
-
-    def list_idle() -> list[str]:
-        streams = workload.status()["streams"]
-        return [stream for stream in brokers if not streams[stream]["attempted"]]
-
-    def list_unblocked() -> tuple[str, ...]:
-        blocked = find_clients(stage.events, ClientEventKind.BLOCKED)
-        return tuple(str(node) for stream, node in brokers.items() if stream not in blocked)
-
-    what = "every broker to block a new publisher"
-    with stage.timeline.waiting(what):
-        # A broker blocks only connections that publish.
-        await_match(list_idle, lambda idle: not idle, what="a first publish", within=seconds(20), error=NoVerdict)
-        return poll_until(list_unblocked, lambda unblocked: not unblocked, what=what, within=seconds(10))

@@ -3,15 +3,12 @@
 H2 reboots the hosts before H1 and H3 run, so that those test the units and firewalls of a boot. H1's timer fires only
 after its limit, so it cannot rescue a unit. While a host does not answer, the run tries SSH every 8 s, which ``ufw
 limit ssh`` allows. A server through which SSH reaches the others is never rebooted.
-"""
 
-import math
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+Every run collects this module, so a function imports the feature only when it runs.
+"""
 
 import pytest
 
-from pytest_rmqha.probes.server_recovery import allow_for_reconnection, judge_recovery
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
@@ -19,34 +16,17 @@ from pytest_rmqha.testing import (
     HOST_REBOOT,
     NOT_TESTED,
     SERVICE_RESTART,
-    VIP_TRANSITION,
-    Balancer,
     Budget,
     Fault,
     FaultWithheld,
-    HarnessError,
-    InvariantNotUpheld,
-    Node,
     Note,
-    Outcome,
-    PortState,
-    Severity,
     Stage,
-    Verdict,
     Workload,
-    check,
     check_time,
-    clock,
     crashed,
-    dialling,
     keepalived_stopped,
-    matches_in_time,
-    one_holder_outside_transitions,
-    poll_until,
     rebooted,
     scenario,
-    seconds,
-    watch_for,
 )
 
 pytestmark = [
@@ -55,15 +35,11 @@ pytestmark = [
     ALLOW_FAILED_BOOT,
 ]
 
-GIVEN_UP = ("dead", "failed")  # the states in which systemd will not start a unit by itself
-PROBLEMS_SHOWN = 3
 AFTER_CRASH = "add Restart=on-failure"
 AFTER_REBOOT = (
     "enable it if it is not started. If it has failed, see journalctl -b: a program that binds an address "
     "needs After=network-online.target, and net.ipv4.ip_nonlocal_bind = 1 in /etc/sysctl.d for the VIP"
 )
-VRRP_WATCH = seconds(8)
-"""A balancer that hears no advertisements claims the VIP after three of their intervals plus its check's rise time."""
 
 
 @scenario(
@@ -76,10 +52,12 @@ VRRP_WATCH = seconds(8)
 )
 def test_each_host_serves_again_after_a_reboot(rmq_stage):
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
+    from pytest_rmqha.servers.probes import firewalls, recovery
+
     manager = rmq_stage.manager
     limit = rmq_stage.budget.of(SERVICE_RESTART, "recovery")
     boot_limit = rmq_stage.budget.of(HOST_REBOOT, "boot")
-    boot_noticed_within = allow_for_reconnection(boot_limit)
+    boot_noticed_within = recovery.allow_for_reconnection(boot_limit)
     members = (*rmq_stage.balancers, *rmq_stage.cluster.nodes)
     # A host is identified by its services, so that one with several members is rebooted only once.
     hosts = dict.fromkeys(manager.list_beside(member.service) for member in members)
@@ -96,11 +74,11 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage):
             with rmq_stage.chaos.inject(reboot):
                 pass  # leaving the block waits for the host to boot
             verdicts = [
-                check_serves_again(rmq_stage, services, limit, "its reboot", AFTER_REBOOT),
-                *check_firewall(rmq_stage, services),
-                *check_entry_point(rmq_stage, services),
+                recovery.check_serves_again(rmq_stage, services, limit, "its reboot", AFTER_REBOOT),
+                *firewalls.check_firewall(rmq_stage, services),
+                *firewalls.check_entry_point(rmq_stage, services),
             ]
-            judge_recovery(rmq_stage, verdicts)
+            recovery.judge_recovery(rmq_stage, verdicts)
         rmq_stage.verify_safety(workload.history)
 
     permits.require_all()
@@ -140,12 +118,14 @@ def test_service_manager_restarts_each_killed_program(rmq_stage):
 
 def crash_and_judge(stage: Stage, service: str, program: str, limit: Budget) -> None:
     """Kill one program, and judge whether its unit brings it back within the limit."""
+    from pytest_rmqha.servers.probes import recovery
+
     fault = crashed(stage.manager, service, program, limit)
     if program == "keepalived":  # when killed, it leaves the VIP on its interface
         fault = stage.expect_two_holders(fault)
     with stage.chaos.inject(fault):
-        verdict = check_serves_again(stage, (service,), limit, "its crash", AFTER_CRASH)
-    judge_recovery(stage, [verdict])
+        verdict = recovery.check_serves_again(stage, (service,), limit, "its crash", AFTER_CRASH)
+    recovery.judge_recovery(stage, [verdict])
 
 
 @scenario(
@@ -162,6 +142,8 @@ def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_note):
     """keepalived is stopped on each balancer in turn, the holder first. Another must take the VIP and serve clients.
     When keepalived starts again, that holder's advertisements must get through the firewall.
     It follows H2, which loads the firewalls of a boot, but cannot notice that the preferred holder is deaf."""
+    from pytest_rmqha.servers.probes import firewalls, recovery
+
     workload = load_through_the_entry_point(rmq_stage)
     limit = rmq_stage.budget.of(BALANCER_HANDOVER, "failover")
     first_holder = rmq_stage.vip.holder()
@@ -172,27 +154,21 @@ def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_note):
         for balancer in (first_holder, *standbys):
             stop = keepalived_stopped(balancer, rmq_stage.vip)
             with rmq_stage.chaos.inject(stop):
-                successor, took = await_successor(rmq_stage, balancer, limit)
+                successor, took = recovery.await_successor(rmq_stage, balancer, limit)
                 verdicts = [check_time("the_vip_moves", took, limit, "the VIP", f"leave {balancer}")]
                 if successor:
-                    verdicts.append(check_clients_are_served(workload, str(successor)))
-                judge_recovery(rmq_stage, verdicts)
+                    verdicts.append(recovery.check_clients_are_served(workload, str(successor)))
+                recovery.judge_recovery(rmq_stage, verdicts)
                 holders.add(successor)
 
-                is_heard = restart_and_await_advertisement(rmq_stage, balancer, stop)
-                judge_recovery(rmq_stage, [check_vrrp_passes(str(successor), balancer, is_heard=is_heard)])
+                is_heard = firewalls.restart_and_await_advertisement(rmq_stage, balancer, stop)
+                verdict = firewalls.check_vrrp_passes(str(successor), balancer, is_heard=is_heard)
+                recovery.judge_recovery(rmq_stage, [verdict])
 
     never_holders = tuple(str(balancer) for balancer in rmq_stage.balancers if balancer not in holders)
     if never_holders:
         rmq_note(Note(NOT_TESTED, "never held the VIP", never_holders))
     rmq_stage.verify_service(workload.history, situation=BALANCER_FAILOVER)
-
-
-def restart_and_await_advertisement(stage: Stage, balancer: Balancer, stop: Fault) -> bool:
-    """Start keepalived again by healing ``stop``. Return whether a VRRP advertisement then reached its host."""
-    with stage.manager.count_vrrp(balancer.service, stage.vip.router_id) as count_advertisements:
-        stop.heal()
-        return matches_in_time(count_advertisements, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH)
 
 
 class Permits:
@@ -233,164 +209,3 @@ def load_through_the_entry_point(stage: Stage) -> Workload:
         queue = stage.replicated(f"ha.{name}", home=home)
         stage.cluster.at_once(lambda node: node.flush_metadata())
     return stage.workload(queue).shorten_heartbeats()
-
-
-@dataclass(frozen=True)
-class HostRecovery:
-    """What still keeps a host from serving."""
-
-    stopped_units: list[str]  # a description of each unit that systemd has given up on
-    problems: list[str]  # why the stack is unhealthy; read only if no unit is stopped
-
-    def is_decided(self) -> bool:
-        """Return whether there is nothing to wait for: a unit will never start, or the stack is healthy."""
-        return bool(self.stopped_units) or not self.problems
-
-
-def read_recovery(stage: Stage, units: list[tuple[str, str]]) -> HostRecovery:
-    """Read the state of the units, each given as its service and program, and then that of the stack."""
-    stopped_units = describe_stopped_units(stage, units)
-    if stopped_units:
-        return HostRecovery(stopped_units, problems=[])
-
-    # A check of the whole stack sends dozens of commands and requests, which would slow the boot that is being timed.
-    problems = describe_silent_brokers(stage, {service for service, _program in units})
-    if not problems:
-        problems = [problem.text for problem in stage.stack.steady.problems()]
-    return HostRecovery(stopped_units=[], problems=problems)
-
-
-def describe_silent_brokers(stage: Stage, services: set[str]) -> list[str]:
-    descriptions = []
-    for node in stage.cluster.nodes:
-        if node.service in services:
-            try:
-                node.view()
-            except (HarnessError, KeyError) as error:
-                descriptions.append(f"{node} does not answer: {error}")
-    return descriptions
-
-
-def check_serves_again(stage: Stage, services: tuple[str, ...], limit: Budget, event: str, remedy: str) -> Verdict:
-    """Wait until the stack is healthy without any help, or until systemd has given up on one of the host's units."""
-    began = clock.now()
-    manager = stage.manager
-    host = services[0]
-    units = []
-    for service in services:
-        units += [(service, program) for program in manager.list_programs(service)]
-
-    what = f"{host} to serve again by itself"
-    with stage.timeline.waiting(what):
-        recovery = poll_until(
-            lambda: read_recovery(stage, units),
-            HostRecovery.is_decided,
-            what=what,
-            within=limit,
-            every=0.5,
-            ignore=(HarnessError,),
-        )
-    if recovery.stopped_units:
-        stopped_units = " and ".join(recovery.stopped_units)
-        verdict = check("units_start_by_themselves", False, f"on {host}, {stopped_units} after {event}")
-        return add_fix(verdict, f"Correct the unit on {host}: {remedy}.")
-
-    took = math.inf if recovery.problems else clock.now() - began
-    detail = "; ".join(recovery.problems[:PROBLEMS_SHOWN])
-    return check_time("serves_again", took, limit, host, f"serve again after {event}", detail=detail)
-
-
-def describe_stopped_units(stage: Stage, units: list[tuple[str, str]]) -> list[str]:
-    descriptions = []
-    for service, program in units:
-        name, state, _ = stage.manager.describe_unit(service, program)
-        if state in GIVEN_UP:
-            condition = "not started" if state == "dead" else state
-            descriptions.append(f"{name} is {condition}")
-    return descriptions
-
-
-def check_firewall(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]:
-    """Check that a rebooted host lets its peers through.
-
-    A healthy stack does not prove it: a broker behind a closed port still joins by dialling out, and a balancer that
-    hears no advertisements needs some seconds to claim the VIP.
-    """
-    for node in stage.cluster.nodes:
-        if node.service in services:
-            yield check_peers_can_connect(stage, node)
-    if stage.stack.vip and any(balancer.service in services for balancer in stage.balancers):
-        yield check_no_second_holder(stage, services[0])
-
-
-def check_peers_can_connect(stage: Stage, node: Node) -> Verdict:
-    ports = (node.epmd_port, node.distribution_port)
-    closed = []
-    for peer in stage.cluster.others(node):
-        for port in ports:
-            if stage.manager.dial(peer.service, node.address, port) != PortState.OPEN:
-                closed.append(f"{peer} to port {port}")
-
-    outcome = f"no connection from {', '.join(closed)}" if closed else "its peers can connect"
-    verdict = check("peers_can_connect", not closed, f"after the reboot of {node}, {outcome}")
-    fix = f"Open ports {node.epmd_port} and {node.distribution_port} in the firewall that {node} loads at boot."
-    return add_fix(verdict, fix)
-
-
-def check_no_second_holder(stage: Stage, host: str) -> Verdict:
-    began = clock.now()
-    watch_for(VRRP_WATCH.seconds, "a second holder of the VIP")
-    verdict = one_holder_outside_transitions(stage.timeline.events, VIP_TRANSITION, window=(began, clock.now()))
-    verdict = replace(verdict, reason=f"after the reboot of {host}, {verdict.reason}")
-    return add_fix(verdict, advise_on_vrrp(host))
-
-
-def check_vrrp_passes(sender: str, receiver: Balancer, *, is_heard: bool) -> Verdict:
-    how_many = "an" if is_heard else "no"
-    reason = f"{how_many} advertisement of {sender} got through the firewall of {receiver}"
-    return add_fix(check("vrrp_passes", is_heard, reason), advise_on_vrrp(receiver.service))
-
-
-def check_entry_point(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]:
-    """Check the host's client port. Clients with several addresses silently leave one that a firewall has closed."""
-    addresses = stage.stack.front.split(",")
-    port = stage.stack.services.front.port
-    members: tuple[Balancer | Node, ...] = (*stage.balancers, *stage.cluster.nodes)
-    for member in members:
-        if member.service in services and member.address in addresses:
-            answer = dialling.probe(member.address, port, 5)
-            reason = f"after the reboot of {member}, its port {port} is {answer}"
-            verdict = check("clients_can_connect", answer == PortState.OPEN, reason)
-            yield add_fix(verdict, f"Open port {port} in the firewall that {member} loads at boot.")
-
-
-def advise_on_vrrp(host: str) -> str:
-    return f"Allow IP protocol 112 in the firewall that {host} loads at boot."
-
-
-def add_fix(verdict: Verdict, fix: str) -> Verdict:
-    return replace(verdict, fix=fix) if verdict.outcome is Outcome.BROKEN else verdict
-
-
-def await_successor(stage: Stage, balancer: Balancer, limit: Budget) -> tuple[Balancer | None, float]:
-    """Return the only holder of the VIP once that is another balancer, and the seconds until then."""
-    began = clock.now()
-    try:
-        successor = stage.vip.await_successor(balancer, within=limit)
-    except InvariantNotUpheld:
-        return None, math.inf
-    return successor, clock.now() - began
-
-
-def check_clients_are_served(workload: Workload, holder: str) -> Verdict:
-    try:
-        workload.await_progress(within=seconds(15), deliveries=False)
-    except InvariantNotUpheld as error:
-        return check(
-            "its_clients_are_served",
-            False,
-            f"{holder} holds the VIP, but {error.args[0]}",
-            timed=True,
-            severity=Severity.OUTAGE,
-        )
-    return check("its_clients_are_served", True, f"clients were served through {holder}")

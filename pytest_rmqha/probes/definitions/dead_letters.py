@@ -13,7 +13,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.base.text.location import Diagnosis, Location
-from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY, DeadLetterRoute
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
@@ -326,7 +325,7 @@ def _select_affected(inventory: Inventory, trials: Sequence[Trial]) -> Inventory
     return replace(inventory, queues=sorted(affected, key=str))
 
 
-def check_dead_letters(letters: DeadLetters, defects: Sequence[Verdict], configuration: Configuration) -> list[Verdict]:
+def check_dead_letters(stage: Stage, letters: DeadLetters, defects: Sequence[Verdict]) -> list[Verdict]:
     """Return the verdicts, or none if no queue has a route that could be judged.
 
     ``defects`` are the plan's verdicts. A broken route that one of them names is the same failure, which the same entry
@@ -341,6 +340,7 @@ def check_dead_letters(letters: DeadLetters, defects: Sequence[Verdict], configu
             else:
                 unexplained.setdefault(queue, trial)
 
+    configuration = stage.stack.configuration
     unbound = [queue for queue, trial in unexplained.items() if _may_be_bound_elsewhere(trial)]
     if unbound and configuration.unread_definitions:
         reason = (

@@ -200,17 +200,17 @@ def _log_in(stage: Stage, logins: Sequence[Login], attempts: int) -> list[str]:
     return answers
 
 
-def find_other_users(stack: LeasedStack) -> str:
+def find_other_users(stage: Stage) -> str:
     """Return what may give the real brokers users that the copy lacks, or ""."""
-    for files in stack.configuration.brokers.values():
+    for files in stage.stack.configuration.brokers.values():
         if backends := list_external_backends(read_settings(files)):
             return f"the backend {format_list(backends)}"
-    if invented := _list_invented_users(stack):
+    if invented := _list_invented_users(stage.stack):
         return f"whatever creates the health check's user {format_list(invented)}"
-    return stack.configuration.unread_definitions
+    return stage.stack.configuration.unread_definitions
 
 
-def check_logins(results: EntryLogins, stack: LeasedStack) -> Verdict:
+def check_logins(stage: Stage, results: EntryLogins) -> Verdict:
     """Fail if every user is refused. The reason names those that are, and those that were not judged."""
     if not results.admitted and results.unknown:
         login, why = next(iter(results.unknown.items()))
@@ -228,7 +228,7 @@ def check_logins(results: EntryLogins, stack: LeasedStack) -> Verdict:
     locations: list[Location] = []
     if not results.admitted:
         for login in results.refused[:MAX_LOCATED]:
-            locations += _locate_restrictions(login, results.restrictions, stack)
+            locations += _locate_restrictions(login, results.restrictions, stage.stack)
     diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
     count = Count(len(results.admitted), "logins", limit=1, is_minimum=True)
     return check(CHECK, results.admitted, reason, diagnosis, count, severity=Severity.OUTAGE)

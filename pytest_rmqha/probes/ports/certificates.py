@@ -33,6 +33,7 @@ from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.probes.ports.amqp_ports import list_binds, list_listeners
 from pytest_rmqha.scenarios.checks import Count, check
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Node
 
@@ -58,8 +59,9 @@ class TlsPort:
         return f"port {self.port} of {self.member}"
 
 
-def read_tls_ports(stack: LeasedStack) -> tuple[TlsPort, ...]:
+def read_tls_ports(stage: Stage) -> tuple[TlsPort, ...]:
     """Return the TLS ports of all proxies and brokers, with their certificates."""
+    stack = stage.stack
     ports: list[TlsPort] = []
     for proxy in stack.entry_proxies:
         if proxy in stack.balancers:

@@ -10,9 +10,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.keepalived.parser import read
 from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.probes.balancers.slow_timers import await_successor
-from pytest_rmqha.probes.vip.vip_members import (
-    is_preempted,
-)
+from pytest_rmqha.probes.vip.vip_members import is_preempted
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.vip import Vip
@@ -46,14 +44,14 @@ def await_fail_back(stage: Stage, vip: Vip) -> bool:
     if not is_due():
         return False
     what = "the preferred balancer to take the VIP back"
-    within = seconds(min(_read_preemption_window(stage), LONGEST_WATCH))
+    within = seconds(min(read_preemption_window(stage), LONGEST_WATCH))
     with stage.timeline.waiting(what):
         vip.skip_preemption_delay()
         matches_in_time(is_due, lambda due: not due, what=what, within=within, ignore=(ToolFailed,))
     return True
 
 
-def _read_preemption_window(stage: Stage) -> float:
+def read_preemption_window(stage: Stage) -> float:
     """Return the preemption window over all balancers' configurations, with includes and ``@host`` lines."""
     lines = []
     for balancer in stage.balancers:

@@ -19,7 +19,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution.overload import CpuMonitor
 from pytest_rmqha.plugin.runtest import stage_fixture
 from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
-from suites.maintenance import rollout_pass
+from pytest_rmqha.rollout import rollout_pass
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.doubles.fake_rollouts import STEPS, FakeRollout, record_probes
 

@@ -1,16 +1,17 @@
 """Where the experiments aim their faults, and when they inject none."""
 
-import importlib
 from unittest.mock import MagicMock
 
 import pytest
 
+from pytest_rmqha.application import aimed_faults, starting
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.stack.applications.activity import PUBLISH, Activity, Connection, Counter
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.applications.profile import LISTEN, SUBSCRIBE, Duty, Profile
+from suites.application import test_recovery
 from tests.support.doubles.fakes import World
 from tests.support.stages import make_stage, stub
 
@@ -18,13 +19,8 @@ ORDERS = ("vhost", "orders")
 
 
 @pytest.fixture
-def experiments():
-    return importlib.import_module("suites.application.test_recovery")
-
-
-@pytest.fixture
 def stage(monkeypatch):
-    monkeypatch.setattr("suites.application.test_recovery.start_application", lambda stage: stage.applications[-1])
+    monkeypatch.setattr(starting, "start_application", lambda stage: stage.applications[-1])
     stage = make_stage(World(size=4))
     stage.timeline.add(EventKind.FAULT_INJECTED, "fault")
     stage.timeline.add(EventKind.FAULT_HEALED, "fault")
@@ -60,44 +56,44 @@ def build_publishers(*nodes):
         ("test_application_recovers_when_its_queue_leader_is_killed", Profile({Duty("a", LISTEN): 0}), "uses a queue"),
     ],
 )
-def test_a_fault_that_cannot_affect_the_application_does_not_apply(experiments, stage, experiment, profile, reason):
+def test_a_fault_that_cannot_affect_the_application_does_not_apply(stage, experiment, profile, reason):
     add_application(stage, profile)
 
     with pytest.raises(pytest.skip.Exception, match=reason):
-        getattr(experiments, experiment)(MagicMock(), stage, MagicMock())
+        getattr(test_recovery, experiment)(MagicMock(), stage, MagicMock())
 
     stage.chaos.inject.assert_not_called()
 
 
 @pytest.mark.parametrize(("brokers", "missed"), [(1, []), (3, []), (4, [("the connection of shop to rabbit@host4",)])])
-def test_the_broker_of_each_working_connection_is_killed(experiments, stage, monkeypatch, brokers, missed):
+def test_the_broker_of_each_working_connection_is_killed(stage, monkeypatch, brokers, missed):
     nodes = [node.name for node in stage.cluster.nodes[:brokers]]
     victims = []
     add_application(stage, build_publishers(*nodes))
-    monkeypatch.setattr(experiments, "killed", lambda cluster, node: victims.append(node.name))
+    monkeypatch.setattr(test_recovery, "killed", lambda cluster, node: victims.append(node.name))
 
     notes = []
-    experiments.test_application_recovers_when_its_broker_is_killed(stage, lambda *new_notes: notes.extend(new_notes))
+    test_recovery.test_application_recovers_when_its_broker_is_killed(stage, lambda *new_notes: notes.extend(new_notes))
 
     assert (victims, [note.names for note in notes]) == (nodes[:3], missed)
 
 
-def test_an_idle_connection_through_the_vip_holder_proves_nothing(experiments, stage):
+def test_an_idle_connection_through_the_vip_holder_proves_nothing(stage):
     profile = build_publishers("rmq1")
     application = add_application(stage, profile)
     idle = Connection("idle", "shop", "rmq1", stage.vip.holder().address, 5)
     application.read.return_value = Activity((*profile.activity.connections, idle), profile.activity.counters)
 
     with pytest.raises(NoVerdict, match="no working connection"):
-        experiments.test_application_recovers_when_the_vip_holder_is_killed(stage, MagicMock())
+        test_recovery.test_application_recovers_when_the_vip_holder_is_killed(stage, MagicMock())
 
 
-def test_messages_are_checked_although_the_alarm_blocked_no_publisher(experiments, stage, monkeypatch):
+def test_messages_are_checked_although_the_alarm_blocked_no_publisher(stage, monkeypatch):
     application = add_application(stage, build_publishers("rmq1"))
-    for name in ("hold_fault", "poll_until"):
-        monkeypatch.setattr(experiments, name, MagicMock())
+    monkeypatch.setattr(aimed_faults, "hold_fault", MagicMock())
+    monkeypatch.setattr(test_recovery, "poll_until", MagicMock())
 
     with pytest.raises(NoVerdict, match="did not block"):
-        experiments.test_application_recovers_from_a_memory_alarm(MagicMock(), stage, MagicMock())
+        test_recovery.test_application_recovers_from_a_memory_alarm(MagicMock(), stage, MagicMock())
 
     application.check_messages.assert_called_once()

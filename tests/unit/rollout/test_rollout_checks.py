@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -20,11 +19,14 @@ from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.model.findings.notes import CONDITION
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.rollout import round_trip_checks, step_checks, traffic
 from pytest_rmqha.rollout.comparison import compare_states
 from pytest_rmqha.rollout.containers import Rollout
+from pytest_rmqha.rollout.rollout_pass import roll_back
 from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.stack.state import LOGIN, list_definitions
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
+from suites.resources.test_heavy_load import require_all_confirmed
 from tests.support.doubles.fakes import World
 from tests.support.inputs.configurations import read_configuration
 from tests.support.stages import make_stage, stub
@@ -33,28 +35,13 @@ DAY = 86_400_000
 REJECTING = {"max-length": 10, "overflow": "reject-publish"}
 
 
-@pytest.fixture
-def experiment():
-    return importlib.import_module("suites.maintenance.rollout")
-
-
-@pytest.fixture
-def traffic(experiment):
-    return importlib.import_module("pytest_rmqha.rollout.traffic")
-
-
-@pytest.fixture
-def checks(experiment):
-    return importlib.import_module("suites.maintenance.rollout_checks")
-
-
 def queue(policy, name="orders"):
     entry = {"vhost": "shop", "name": name, "type": "quorum", "durable": True, "members": ["a", "b", "c"]}
     return Queue.from_api({**entry, "effective_policy_definition": policy})
 
 
 @pytest.fixture
-def assess(traffic):
+def assess():
     """Assess a backlog of 1,000 messages that waited for 100 s, while the queue's slow publisher stalled."""
 
     def run(old, new=None, *, confirmed=1000, delivered=1000):
@@ -84,7 +71,6 @@ def assess(traffic):
 def test_a_queue_must_confirm_the_backlog_that_fits_into_it(assess, policy, confirmed, outcome):
     _, backlogs, _ = assess(policy, confirmed=confirmed)
 
-    step_checks = importlib.import_module("pytest_rmqha.rollout.step_checks")
     assert step_checks.check_backlogs(backlogs).word == outcome
 
 
@@ -114,7 +100,7 @@ def test_only_a_full_queue_may_reject_its_publisher(assess, old, new, stalls):
     assert len(assess(old, new)[0].gaps) == stalls
 
 
-def test_the_queues_that_can_keep_a_backlog_are_filled(traffic):
+def test_the_queues_that_can_keep_a_backlog_are_filled():
     policies = {
         "hour": {"message-ttl": 3_600_000},
         "day": {"message-ttl": DAY},
@@ -128,7 +114,7 @@ def test_the_queues_that_can_keep_a_backlog_are_filled(traffic):
     assert [target.queue.name for target in traffic.choose_filled(plan.kinds)] == ["rejecting", "day"]
 
 
-def test_dead_letter_queues_are_read_once_although_they_were_not_filled(traffic):
+def test_dead_letter_queues_are_read_once_although_they_were_not_filled():
     retry = {"message-ttl": 30_000, "dead-letter-exchange": "", "dead-letter-routing-key": "orders"}
     plan = make_plan(Inventory([queue(retry, "first"), queue(retry, "second"), queue({})]))
     filled = [target for kind in plan.kinds for target in kind if target.queue.name != "orders"]
@@ -136,11 +122,9 @@ def test_dead_letter_queues_are_read_once_although_they_were_not_filled(traffic)
     assert [read.name for read in traffic.list_read_queues(filled)] == ["first", "second", "orders"]
 
 
-def test_a_rejected_part_of_the_large_backlog_is_undecided(experiment):
-    backlog = importlib.import_module("suites.resources.test_heavy_load")
-
+def test_a_rejected_part_of_the_large_backlog_is_undecided():
     with pytest.raises(NoVerdict, match="confirmed 0 of the 2000"):
-        backlog.require_all_confirmed(SimpleNamespace(progress=lambda: {"missed": (0, 0)}), "missed", 2000)
+        require_all_confirmed(SimpleNamespace(progress=lambda: {"missed": (0, 0)}), "missed", 2000)
 
 
 OBJECTS = {"vhost shop": {"section": "vhosts"}}
@@ -157,8 +141,8 @@ OLD, NEW = ({**OBJECTS, "heartbeat": {"broker": "mq1", "running value": value}} 
         (({}, {}, {}), [], "UNDECIDED", "nothing that could be compared"),
     ],
 )
-def test_the_end_state_passes_only_if_it_was_compared(checks, states, restarted, outcome, reason):
-    verdict = checks.check_applied(compare_states(*states, restarted=restarted))
+def test_the_end_state_passes_only_if_it_was_compared(states, restarted, outcome, reason):
+    verdict = round_trip_checks.check_applied(compare_states(*states, restarted=restarted))
 
     assert verdict.word == outcome
     assert reason in verdict.reason
@@ -187,11 +171,11 @@ def compare_with_import(dropped):
         {"policies": [{**ONLY_MIRRORED, "priority": 0}]},
     ],
 )
-def test_retired_objects_that_remain_are_a_condition(checks, dropped):
+def test_retired_objects_that_remain_are_a_condition(dropped):
     comparison = compare_with_import(dropped)
 
-    verdict = checks.check_applied(comparison)
-    notes = checks.list_compared(SimpleNamespace(results=()), comparison)
+    verdict = round_trip_checks.check_applied(comparison)
+    notes = round_trip_checks.list_compared(SimpleNamespace(results=()), comparison)
 
     assert verdict.word == "HELD"
     assert "retired object" in verdict.reason
@@ -210,11 +194,11 @@ def test_retired_objects_that_remain_are_a_condition(checks, dropped):
         {"bindings": [{**BINDING, "source": "shards", "destination": "shard3", "routing_key": "1"}]},
     ],
 )
-def test_removed_rule_that_still_governs_what_stays_fails_beside_a_retirement(checks, dropped):
+def test_removed_rule_that_still_governs_what_stays_fails_beside_a_retirement(dropped):
     comparison = compare_with_import({**dropped, "queues": [{"vhost": "shop", "name": "scans"}]})
 
-    verdict = checks.check_applied(comparison)
-    notes = checks.list_compared(SimpleNamespace(results=()), comparison)
+    verdict = round_trip_checks.check_applied(comparison)
+    notes = round_trip_checks.list_compared(SimpleNamespace(results=()), comparison)
 
     assert verdict.word == "BROKEN"
     assert "still exists" in verdict.reason
@@ -291,7 +275,7 @@ def test_reload_gets_the_certificates_that_the_new_files_name(monkeypatch):
 
 @pytest.mark.parametrize("removed", [(), ("/etc/haproxy/conf.d/new.cfg",)])
 @pytest.mark.parametrize("state", ["exited", "restarting"])
-def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monkeypatch, state, removed):
+def test_files_of_an_exited_proxy_are_restored_before_it_starts(monkeypatch, state, removed):
     reference, world = shipped.compose_folder() / "reference", World()
     topology = from_compose(read_project([shipped.topology_file("3node")]), "3node")
     old, actions = Release(read_configuration(topology, [reference], reference), {}), world.containers.done
@@ -308,7 +292,7 @@ def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monk
     world.containers.states["lb1"] = state
 
     step = RolloutStep(PROXIES, "lb1", (), removed=removed, reloads=("haproxy",))
-    run = experiment.roll_back(stage, Mock(), [step], old, judges_outages=False)
+    run = roll_back(stage, Mock(), [step], old, judges_outages=False)
 
     assert actions == ["stop lb1", *(["recreate lb1"] if removed else []), "copy lb1", "start lb1"]
     assert stack.config_files["lb1"] == old.configuration.members["lb1"]

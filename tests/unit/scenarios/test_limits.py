@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import importlib
 import math
+from collections import Counter
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -20,6 +21,8 @@ from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.probes.clients.connection_sample import ConnectionSample
+from pytest_rmqha.probes.ports.open_endpoints import EndpointFindings, GuestLogin
 from pytest_rmqha.scenarios.checks import make_diagnoser
 from pytest_rmqha.testing import (
     Count,
@@ -34,6 +37,7 @@ from pytest_rmqha.testing import (
     seconds,
     skip_diagnosis,
 )
+from suites.general.test_healthy_stack import check_connections_served, check_endpoints
 from tests.mutation.mutant import write_reference
 from tests.support.doubles.fakes import FakeStack, World
 from tests.support.doubles.scripted_engine import run_engine
@@ -143,25 +147,18 @@ def list_failures(function: Callable[..., None], *arguments: object) -> list[tup
 
 
 def test_unserved_connections_depend_on_timing_and_an_open_login_does_not() -> None:
-    experiment = importlib.import_module("suites.general.healthy_stack")
-    promises = importlib.import_module("suites.general.test_healthy_stack")
-    baseline = experiment.HealthyStack(
-        queues=(),
-        nodes=("rmq1", "rmq2", "rmq3"),
-        served=9,
-        direct=True,
-        by_broker={"rmq1": 3, "rmq2": 3, "rmq3": 3},
-        open_endpoints={"198.18.0.1:5672": "guest logs in"},
-        endpoints_answered=2,
-        guest_by_amqp=experiment.GuestLogin.ACCEPTED,
-        unread=(),
-    )
-    connections_test = promises.test_connections_through_the_vip_are_served_and_spread_over_the_brokers
-    login_test = promises.test_no_default_login_and_no_open_page_through_the_vip
+    by_broker = Counter(rmq1=3, rmq2=3, rmq3=3)
+    connections = ConnectionSample(brokers=tuple(by_broker), served=9, by_broker=by_broker, is_reachable=True)
+    open_endpoints = {"198.18.0.1:5672": "guest logs in"}
+    endpoints = EndpointFindings(open_endpoints=open_endpoints, answered=2, guest_by_amqp=GuestLogin.ACCEPTED)
+    baseline = Mock(connections=connections, endpoints=endpoints)
 
-    without_notes = partial(connections_test, rmq_note=lambda *_: None)
-    assert list_failures(without_notes, lambda _: baseline, None) == [("connections_through_the_vip", True)]
-    assert list_failures(login_test, lambda _: baseline) == [("no_open_doors", False)]
+    verdicts = [check_connections_served(baseline, skip_diagnosis), *check_endpoints(endpoints, skip_diagnosis)]
+
+    assert [(verdict.checker, verdict.outcome, verdict.depends_on_timing) for verdict in verdicts] == [
+        ("connections_through_the_vip", Outcome.BROKEN, True),
+        ("no_open_doors", Outcome.BROKEN, False),
+    ]
 
 
 def test_late_clients_and_a_healthy_broker_marked_down_depend_on_timing() -> None:

@@ -203,10 +203,10 @@ def test_too_few_brokers_fail_at_the_line_that_the_plan_names(tmp_path):
     run = MagicMock(gate_files=files, gate_series=Series("4.3"))
     run.check_brokers.return_value = check_redundancy(files, Series("4.3"))
 
-    with recording() as verdicts, pytest.raises(InvariantNotUpheld):
-        module.judge_brokers(run, Mock())
+    verdict = module.check_brokers(run)
 
-    assert [(line.rule, line.line) for line in verdicts[0].locations] == [("deployment.too-few-brokers", 2)]
+    assert verdict.outcome is Outcome.BROKEN
+    assert [(line.rule, line.line) for line in verdict.locations] == [("deployment.too-few-brokers", 2)]
 
 
 @pytest.mark.parametrize(("stream", "is_explained"), [("client", True), ("another", False)])

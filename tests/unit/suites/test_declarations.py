@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import dis
 import importlib
 import inspect
 from collections import defaultdict
 from collections.abc import Iterator
+from functools import cache
 from itertools import product
 from types import FunctionType, SimpleNamespace
 from unittest.mock import Mock
@@ -44,6 +46,28 @@ def _search_helpers_in_package(monkeypatch):
         lambda function: is_in_package(function) and not function.__module__.startswith(HELPERS_IN_PACKAGE),
     )
     monkeypatch.setattr(code_inspection, "_takes_only_stage", lambda _function: False)  # none is an experiment
+
+
+@pytest.fixture(autouse=True)
+def _search_late_imports(monkeypatch):
+    """Let the search see what a function imports when it runs, as the scenarios of a feature do."""
+    read_scope = code_inspection._read_scope
+    monkeypatch.setattr(code_inspection, "_read_scope", lambda function: read_scope(function) | read_imports(function))
+
+
+@cache
+def read_imports(function: FunctionType) -> dict[str, object]:
+    """Return the names that the function's own body imports."""
+    if not function.__module__.startswith("suites."):
+        return {}
+    names = {}
+    for instruction in dis.get_instructions(function):
+        if instruction.opname == "IMPORT_NAME":
+            module = instruction.argval
+        elif instruction.opname == "IMPORT_FROM":
+            name = instruction.argval
+            names[name] = getattr(__import__(module, fromlist=[name]), name)
+    return names
 
 
 @pytest.fixture

@@ -108,7 +108,7 @@ def test_new_leader_is_awaited_while_one_queue_may_get_it(
     monkeypatch.setattr("pytest_rmqha.base.clock.now", lambda: now)
     queues = [Queue.from_api(world.has_queue(name, node=A, state="down")) for name in ("one", "two")]
 
-    led_after = experiments("suites.general.queue_leader_killed")._await_leaders(
+    led_after = experiments("pytest_rmqha.probes.queues.leader_loss").await_leaders(
         stage, queues, world.nodes[0], queues[:unreplicated]
     )
 
@@ -119,7 +119,7 @@ def test_new_leader_is_awaited_while_one_queue_may_get_it(
 def test_returning_mirror_is_awaited_while_it_may_catch_up(experiments, stage, evidence, waited, consumers, expected):
     queue = Queue.from_api(evidence.add_lagging_queue(consumers=consumers))
 
-    behind = experiments("suites.general.queue_leader_killed").await_synchronised(stage, {queue: queue.replicas})
+    behind = experiments("pytest_rmqha.probes.queues.leader_loss").await_synchronised(stage, {queue: queue.replicas})
 
     assert waited() == expected
     assert behind[queue].startswith(f"was not synchronised on {B}")

@@ -111,9 +111,9 @@ def test_open_page_and_default_login_each_have_their_own_evidence():
     suite = importlib.import_module("suites.general.test_healthy_stack")
     logins = (f"{VIP}:5672", f"http://{VIP}:15672/api/whoami")
     page = f"http://{VIP}:8404/stats"
-    baseline = Mock(open_endpoints={address: address for address in (page, *logins)}, endpoints_answered=3)
+    endpoints = Mock(open_endpoints={address: address for address in (page, *logins)})
 
-    verdicts = suite.check_endpoints(baseline, blame_every_rule)
+    verdicts = suite.check_endpoints(endpoints, blame_every_rule)
 
     assert {verdict.subjects.failed: name_rules(verdict) for verdict in verdicts} == {
         (page,): {"haproxy.open-stats-page"},

@@ -1,13 +1,12 @@
 """The checks of H1 to H3 fail when they should, and look-alikes stay in the run's virtual hosts."""
 
-import importlib
 import math
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.base import clock
+from pytest_rmqha.base import clock, dialling
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, ToolFailed
@@ -17,17 +16,15 @@ from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.protocols import UnitDescription
 from pytest_rmqha.model.queues.plan import Inventory
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.scenarios.user_queues.look_alikes import declare_look_alikes
+from pytest_rmqha.servers.probes import firewalls, recovery
 from pytest_rmqha.servers.safety.own_objects import OWN_PATH
 from pytest_rmqha.servers.server import Server
 from pytest_rmqha.servers.ssh.shell_protocol import Unreachable
 from pytest_rmqha.stack.vip import Vip
+from suites.servers.test_hosts import Permits
 
 SOON = seconds(0.05)
-
-
-@pytest.fixture
-def suite():
-    return importlib.import_module("suites.servers.test_hosts")
 
 
 @pytest.fixture
@@ -47,25 +44,27 @@ def stage():
         ("running", [Problem("mq1 is DOWN")], Outcome.BROKEN, "mq1 is DOWN"),
     ],
 )
-def test_host_must_serve_again_by_itself(suite, stage, state, problems, outcome, reason):
+def test_host_must_serve_again_by_itself(stage, state, problems, outcome, reason):
     stage.manager.describe_unit.return_value = ("keepalived.service", state, 1)
     stage.stack.steady.problems.return_value = problems
 
-    verdict = suite.check_serves_again(stage, ("edge1",), SOON if problems else seconds(30), "its reboot", "enable it")
+    verdict = recovery.check_serves_again(
+        stage, ("edge1",), SOON if problems else seconds(30), "its reboot", "enable it"
+    )
 
     assert verdict.outcome is outcome and reason in verdict.reason
     assert not stage.manager.start_program.called and not stage.manager.start_stopped_units.called
 
 
-def test_whole_stack_is_checked_only_once_the_broker_has_booted(suite, stage):
+def test_whole_stack_is_checked_only_once_the_broker_has_booted(stage):
     broker = Mock(service="mq1")
     broker.view.side_effect = [ToolFailed("connection refused"), {}]
     stage.cluster.nodes = (broker,)
     stage.manager.describe_unit.return_value = ("rabbitmq-server.service", "start", 1)
     stage.stack.steady.problems.return_value = [Problem("mq1 is DOWN")]
 
-    booting = suite.read_recovery(stage, [("mq1", "rabbitmq")])
-    booted = suite.read_recovery(stage, [("mq1", "rabbitmq")])
+    booting = recovery.read_recovery(stage, [("mq1", "rabbitmq")])
+    booted = recovery.read_recovery(stage, [("mq1", "rabbitmq")])
 
     assert booting.problems == [f"{broker} does not answer: connection refused"]
     assert booted.problems == ["mq1 is DOWN"]
@@ -75,14 +74,14 @@ def test_whole_stack_is_checked_only_once_the_broker_has_booted(suite, stage):
 @pytest.mark.parametrize(
     ("answer", "outcome"), [("open", Outcome.HELD), ("silent", Outcome.BROKEN), ("refused", Outcome.BROKEN)]
 )
-def test_peers_must_reach_a_rebooted_broker(suite, stage, answer, outcome):
+def test_peers_must_reach_a_rebooted_broker(stage, answer, outcome):
     stage.cluster.nodes, stage.cluster.others.return_value = (
         [Mock(service="mq1", epmd_port=4369, distribution_port=25673)],
         [Mock(service="mq2")],
     )
     stage.manager.dial = lambda _source, _address, port: answer if port == 25673 else "open"
 
-    [verdict] = suite.check_firewall(stage, ("mq1",))
+    [verdict] = firewalls.check_firewall(stage, ("mq1",))
 
     assert verdict.outcome is outcome
     assert ("to port 25673" in verdict.reason) == bool(verdict.fix) == (outcome is Outcome.BROKEN)
@@ -91,33 +90,33 @@ def test_peers_must_reach_a_rebooted_broker(suite, stage, answer, outcome):
 @pytest.mark.parametrize(
     ("holders", "outcome"), [(["edge2"], Outcome.HELD), (["edge1", "edge2"], Outcome.BROKEN), ([], Outcome.UNDECIDED)]
 )
-def test_rebooted_balancer_must_not_be_a_second_holder(suite, stage, monkeypatch, holders, outcome):
+def test_rebooted_balancer_must_not_be_a_second_holder(stage, monkeypatch, holders, outcome):
     times = [clock.now()]
-    monkeypatch.setattr(suite, "clock", SimpleNamespace(now=lambda: times[-1]))
-    monkeypatch.setattr(suite, "watch_for", lambda duration, _: times.append(times[-1] + duration))
+    monkeypatch.setattr(firewalls, "clock", SimpleNamespace(now=lambda: times[-1]))
+    monkeypatch.setattr(firewalls, "watch_for", lambda duration, _: times.append(times[-1] + duration))
     for member in holders:
         stage.timeline.add("vip", "198.18.0.9", at=times[0] - 1, member=member, held=True)
 
-    [verdict] = suite.check_firewall(stage, ("edge1",))
+    [verdict] = firewalls.check_firewall(stage, ("edge1",))
 
     assert verdict.outcome is outcome and verdict.reason.startswith("after the reboot of edge1")
 
 
 @pytest.mark.parametrize("holders", [(), ("edge1",), ("edge1", "edge2"), ("edge2",)])
-def test_successor_must_be_the_only_holder(suite, stage, monkeypatch, holders):
+def test_successor_must_be_the_only_holder(stage, monkeypatch, holders):
     monkeypatch.setattr(Vip, "holders", lambda _vip: holders)
     stage.vip = Vip("198.18.0.9", ())
-    successor, duration = suite.await_successor(stage, "edge1", SOON)
+    successor, duration = recovery.await_successor(stage, "edge1", SOON)
     assert (successor, math.isfinite(duration)) == (("edge2", True) if holders == ("edge2",) else (None, False))
 
 
-def test_unserved_clients_fail_and_stop_further_faults(suite, stage):
-    suite.judge_recovery(stage, [suite.check_clients_are_served(Mock(), "edge2")])
+def test_unserved_clients_fail_and_stop_further_faults(stage):
+    recovery.judge_recovery(stage, [recovery.check_clients_are_served(Mock(), "edge2")])
     stage.report_no_recovery.assert_not_called()
 
     stalled = Mock(await_progress=Mock(side_effect=InvariantNotUpheld("nothing was confirmed")))
     with pytest.raises(InvariantNotUpheld, match="edge2 holds the VIP, but nothing was confirmed"):
-        suite.judge_recovery(stage, [suite.check_clients_are_served(stalled, "edge2")])
+        recovery.judge_recovery(stage, [recovery.check_clients_are_served(stalled, "edge2")])
     stage.report_no_recovery.assert_called_once_with()
     stage.clean_up.callback.assert_called_once_with(stage.manager.start_stopped_units)
 
@@ -138,7 +137,6 @@ def test_reboot_ends_only_with_a_new_and_finished_boot():
     assert [fault.in_effect(), fault.is_gone(), fault.is_gone()] == [True, False, True]
 
 
-@pytest.mark.usefixtures("suite")
 def test_one_look_alike_is_declared_per_kind_and_never_federated(stage):
     api = stage.cluster.any_answering().api
     kinds = {"a": "quorum", "b": "quorum", "c": "classic"}
@@ -149,9 +147,8 @@ def test_one_look_alike_is_declared_per_kind_and_never_federated(stage):
         {"vhost": "/", "name": "ha/all", "pattern": "", "definition": {"ha-mode": "all", "federation-upstream": "x"}},
         {"vhost": "/", "name": "upstream", "pattern": "", "definition": {"federation-upstream-set": "all"}},
     ]
-    declare = importlib.import_module("pytest_rmqha.scenarios.user_queues.look_alikes").declare_look_alikes
 
-    notes = [*declare(stage, Inventory(queues, policies=policies))]
+    notes = [*declare_look_alikes(stage, Inventory(queues, policies=policies))]
 
     policy, definitions = (call.args for call in api.ask.call_args_list)
     assert policy[1:3] == ("policies/rmqha.g4.like.%2F/ha%2Fall", {"pattern": "", "definition": {"ha-mode": "all"}})
@@ -161,11 +158,11 @@ def test_one_look_alike_is_declared_per_kind_and_never_federated(stage):
 
 
 @pytest.mark.parametrize(("answer", "outcome"), [("open", Outcome.HELD), ("silent", Outcome.BROKEN)])
-def test_clients_must_reach_a_rebooted_balancer_without_a_vip(suite, stage, monkeypatch, answer, outcome):
+def test_clients_must_reach_a_rebooted_balancer_without_a_vip(stage, monkeypatch, answer, outcome):
     stage.balancers[0].address, stage.cluster.nodes, stage.stack.front = "198.18.0.2", [], "198.18.0.2,198.18.0.3"
-    monkeypatch.setattr(suite.dialling, "probe", lambda *_: answer)
+    monkeypatch.setattr(dialling, "probe", lambda *_: answer)
 
-    assert [verdict.outcome for verdict in suite.check_entry_point(stage, ("edge1",))] == [outcome]
+    assert [verdict.outcome for verdict in firewalls.check_entry_point(stage, ("edge1",))] == [outcome]
 
 
 def test_systemd_that_does_not_answer_makes_the_host_unreachable():
@@ -177,9 +174,9 @@ def test_systemd_that_does_not_answer_makes_the_host_unreachable():
         Server(survey, []).read_unit("haproxy")
 
 
-def test_promise_is_left_out_after_its_other_hosts_were_tested(suite, stage):
+def test_promise_is_left_out_after_its_other_hosts_were_tested(stage):
     stage.guard.explain_refusal = lambda fault: "it would also reach vrrp:database" if "edge" in fault else ""
-    permits = suite.Permits(stage)
+    permits = Permits(stage)
     assert permits.allow("mq1 rebooted")
     permits.require_all()
 

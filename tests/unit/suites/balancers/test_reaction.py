@@ -93,7 +93,7 @@ def test_reaction_that_cannot_be_read_is_not_finished(experiments, stage, clock,
 
 
 def test_publishers_and_new_clients_are_judged_after_the_reaction(experiments, stage, clock, monkeypatch):
-    module = experiments("suites.general.queue_leader_killed")
+    module = experiments("pytest_rmqha.probes.queues.round_load")
     load = MagicMock()
     load.is_served = lambda *_, **__: clock.now() < KILLED_AT + 5
     monkeypatch.setattr(module, "_count_connected", lambda _workload: module.CROWD if load.is_served() else 0)
@@ -264,7 +264,7 @@ def test_freeze_is_prolonged_only_until_survivors_are_checked(experiments, stage
     [(True, 24, [None]), (True, 0, ["198.18.2.2"]), (False, 0, ["198.18.2.2"]), (False, 24, [])],
 )
 def test_backlog_bypasses_an_entry_point_that_refuses_clients(experiments, stage, has_confirms, crowd, hosts):
-    module = experiments("suites.general.queue_leader_killed")
+    module = experiments("pytest_rmqha.probes.queues.round_load")
     load = MagicMock()
     service = module._Service(has_confirms=has_confirms, crowd=crowd, has_settled=True)
 

@@ -1,6 +1,5 @@
 """Clients that stay with one broker: the victim of a fault has some, and G6 tries each of the other brokers."""
 
-import importlib
 from collections import Counter
 from contextlib import contextmanager
 from types import SimpleNamespace
@@ -8,16 +7,14 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.probes.clients import connection_sample
 from pytest_rmqha.scenarios.clients import choose_sample_size
 from pytest_rmqha.testing import judge, skip_diagnosis
+from suites.general import spare_brokers
+from suites.general.test_healthy_stack import check_spare_brokers
 from tests.support.doubles.fakes import World
 from tests.support.rewritten import file
 from tests.support.stages import make_stage, stub
-
-
-@pytest.fixture
-def suite():
-    return importlib.import_module
 
 
 class OrderedBackends:
@@ -42,19 +39,14 @@ class OrderedBackends:
 
 
 @pytest.fixture
-def judge_spares(suite, monkeypatch):
-    experiment = suite("suites.general.spare_brokers")
+def judge_spares(monkeypatch):
 
     def try_and_judge(backends, is_noticed=True):
-        monkeypatch.setattr(experiment, "await_health_checks", lambda *_: is_noticed)
-        spares = experiment.try_spare_brokers(backends.stage)
+        monkeypatch.setattr(spare_brokers, "await_health_checks", lambda *_: is_noticed)
+        spares = spare_brokers.try_spare_brokers(backends.stage)
         if not spares.is_conclusive:
             return None
-        judge(
-            suite("suites.general.test_healthy_stack").check_spare_brokers(
-                spares, SimpleNamespace(holders=()), skip_diagnosis
-            )
-        )
+        judge(check_spare_brokers(spares, SimpleNamespace(holders=()), skip_diagnosis))
         return [str(node) for node in spares.closed]
 
     return try_and_judge
@@ -81,15 +73,14 @@ def test_sample_without_clients_is_no_evidence(judge_spares):
         judge_spares(OrderedBackends())
 
 
-def test_broker_without_clients_must_be_up_on_the_standby_too(suite, monkeypatch):
-    experiment = suite("suites.general.healthy_stack")
+def test_broker_without_clients_must_be_up_on_the_standby_too(monkeypatch):
     world = World()
-    monkeypatch.setattr(experiment, "list_listeners", lambda _stack: [world.nodes[0].services.amqp])
+    monkeypatch.setattr(connection_sample, "list_listeners", lambda _stack: [world.nodes[0].services.amqp])
     world.pages["lb1"].servers["amqp/rmq3"] = "UP"
     weightless = file("haproxy.cfg", "listen amqp\n server rmq2 rmq2:5672 check weight 0\n")
     stage = make_stage(world, config_files={"lb2": [weightless]})
 
-    problems = experiment.describe_unready(stage, world.nodes[1:])
+    problems = connection_sample.describe_unready(stage, world.nodes[1:])
 
     assert problems == (
         "lb2 gives rmq2 the weight 0",

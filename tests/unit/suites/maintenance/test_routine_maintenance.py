@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import importlib
 from unittest.mock import Mock
 
 import pytest
 
 from pytest_rmqha.faults.maintenance import drained, rebalanced
 from pytest_rmqha.model.findings.verdict import Outcome
-
-
-@pytest.fixture
-def suite():
-    return importlib.import_module("suites.maintenance.test_routine_operations")
+from suites.maintenance.test_routine_operations import check_drain, check_spread
 
 
 @pytest.mark.parametrize(
@@ -24,15 +19,15 @@ def suite():
         ("refused", ("direct",), ["a_drained_broker_closes_its_connections"]),
     ],
 )
-def test_a_drained_broker_must_have_no_clients(suite, port, clients, broken):
-    verdicts = suite.check_drain("rmq3", port, clients)
+def test_a_drained_broker_must_have_no_clients(port, clients, broken):
+    verdicts = check_drain("rmq3", port, clients)
 
     assert [verdict.checker for verdict in verdicts if verdict.outcome is not Outcome.HELD] == broken
 
 
 @pytest.mark.parametrize(("last", "outcome"), [("c", Outcome.HELD), ("a", Outcome.BROKEN), (None, Outcome.BROKEN)])
-def test_each_broker_must_lead_one_queue(suite, last, outcome):
-    assert suite.check_spread({"one": "a", "two": "b", "three": last}).outcome is outcome
+def test_each_broker_must_lead_one_queue(last, outcome):
+    assert check_spread({"one": "a", "two": "b", "three": last}).outcome is outcome
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,1 @@
+"""Probes of the brokers' alarms and disks."""

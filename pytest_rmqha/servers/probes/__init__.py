@@ -1,0 +1,1 @@
+"""What the scenarios of the hosts use to wait for a server, and to judge it."""

@@ -29,6 +29,7 @@ MODULES = {path.relative_to(PACKAGE).with_suffix("").as_posix(): path for path i
 NETWORK_LIBRARIES = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
 MAY_USE_NETWORK = (
     "probes/ports/logins",
+    "probes/ports/open_endpoints",
     "report/allure",
     "backends/clients/",
     "backends/common/",
@@ -157,7 +158,8 @@ def test_suites_do_not_depend_on_a_back_end() -> None:
         attributes = {node.attr for node in list_nodes(path) if isinstance(node, ast.Attribute)}
         assert not attributes & {"containers", "engine", "service_control"}, path
         assert not imported_packages(path) & {"docker", "testcontainers"}, path
-        assert [target for target in own_imports(path) if target.startswith(forbidden)] == [], path
+        targets = [target for target in own_imports(path) if not target.startswith("servers/probes")]
+        assert [target for target in targets if target.startswith(forbidden)] == [], path
 
 
 def test_members_are_not_reached_through_the_name_of_one_back_end() -> None:

@@ -222,6 +222,10 @@ class Stage(Oracle):
         return self.stack.other_vips
 
     @property
+    def has_vip(self) -> bool:
+        return self.stack.vip is not None
+
+    @property
     def vip(self) -> Vip:
         if self.stack.vip is None:
             raise HarnessError("this topology has no VIP; mark the scenario with rmq_requires('vip')")

@@ -116,7 +116,7 @@ from pytest_rmqha.scenarios.checks import (
     rule_out,
     skip_diagnosis,
 )
-from pytest_rmqha.scenarios.experiment import experiment, observes
+from pytest_rmqha.scenarios.experiment import Companion, experiment, observes
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.scenarios.lookups import (
     count_confirmed,
@@ -204,6 +204,7 @@ __all__ = [
     "ClientLink",
     "Cluster",
     "CommandResult",
+    "Companion",
     "Connect",
     "Count",
     "Diagnoser",

@@ -4,6 +4,7 @@ import pytest
 
 from pytest_rmqha.probes.balancers.reaction import SERVED_WITHIN, await_reaction
 from pytest_rmqha.probes.vip.takeover import await_vip_to_settle
+from pytest_rmqha.probes.vip.vip_load import build_vip_workload
 from pytest_rmqha.probes.waits import note_cut_short
 from pytest_rmqha.testing import (
     Stage,
@@ -31,7 +32,7 @@ pytestmark = pytest.mark.rmq_requires("quorum")
 def test_clients_are_served_when_the_holder_reaches_no_broker(rmq_stage):
     """All packets between the VIP's holder and the brokers are dropped. Clients must be served again meanwhile.
     If another balancer keeps the VIP afterwards, it is cut off too, because each has its own check."""
-    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
+    workload = build_vip_workload(rmq_stage)
     tried = []
     is_served = True
 

@@ -9,6 +9,8 @@ from collections.abc import Mapping, Sequence
 import pytest
 
 from pytest_rmqha.probes.balancers.balancer_logs import Notice, SessionLogCheck
+from pytest_rmqha.probes.balancers.snapshots import expected_page
+from pytest_rmqha.probes.balancers.spread import LONGEST_RAMP, MINIMUM_SHARE, NEW_CONNECTIONS, describe_imbalance
 from pytest_rmqha.probes.ports.logins import IN_A_ROW, KEPT_OUT, LOGIN_NOT_TESTED, Login
 from pytest_rmqha.probes.ports.port_gaps import require_no_gap
 from pytest_rmqha.testing import (
@@ -21,7 +23,6 @@ from pytest_rmqha.testing import (
     Note,
     Symptom,
     Verdict,
-    build_checkers,
     check,
     check_time,
     clock,
@@ -35,22 +36,10 @@ from pytest_rmqha.testing import (
     require_testable,
     scenario,
     seconds,
-    verify,
 )
 from pytest_rmqha.testing.run import deselect
 
-from .monitoring import (
-    BACK,
-    BEFORE,
-    DEAD,
-    LONGEST_RAMP,
-    MINIMUM_SHARE,
-    MOVED,
-    NEW_CONNECTIONS,
-    describe_imbalance,
-    expected_page,
-    kill_broker_then_haproxy,
-)
+from .monitoring import BACK, BEFORE, DEAD, MOVED, kill_broker_then_haproxy
 
 pytestmark = [
     pytest.mark.rmq_requires("majority", "haproxy", "quorum"),
@@ -72,7 +61,7 @@ StatesByServer = Mapping[str, Sequence[str]]  # "backend/server" -> the states t
     requires=["proxy_amqp"],
     observes=[kill_broker_then_haproxy],
 )
-def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_observe, rmq_budget, rmq_diagnose):
+def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_observe):
     """Of 24 connections that are opened before one node gets SIGKILL, each node must get at least 4.
     Of 24 more after its restart, it must get at least 4 and every other node some, which allows for ``leastconn``."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
@@ -86,7 +75,7 @@ def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_o
     victim = monitoring.victim.name
     if not underused:
         imbalance = describe_imbalance(shares_after, monitoring.lasting, victim)
-    elif rmq_budget.objectives.is_reference:
+    elif rmq_observe.budget.objectives.is_reference:
         imbalance = f"{', '.join(underused)} received fewer than {MINIMUM_SHARE} before the fault"
     elif all(shares_before.values()) and victim not in underused:  # weights, or chance
         imbalance = "" if shares_after[victim] else f"the restarted node {victim} received none of the new connections"
@@ -102,8 +91,10 @@ def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_o
     )
     if imbalance:
         reason += f"; {imbalance}"
-    judge(check("connections_spread", not imbalance, reason, rmq_diagnose(Symptom.CONNECTIONS_SPREAD), timed=True))
-    verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    judge(
+        check("connections_spread", not imbalance, reason, rmq_observe.diagnose(Symptom.CONNECTIONS_SPREAD), timed=True)
+    )
+    rmq_observe.verify_service(monitoring.history, situation=BROKER_KILL)
 
 
 @scenario(
@@ -114,7 +105,7 @@ def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_o
     requires=["vip_management", "two_balancers"],
     observes=[kill_broker_then_haproxy],
 )
-def test_management_api_accepts_logins_across_failovers(request, rmq_observe, rmq_budget, rmq_diagnose):
+def test_management_api_accepts_logins_across_failovers(request, rmq_observe):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. In each phase, four logins in
     a row must succeed and reach this cluster, and the management UI must be served."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
@@ -123,10 +114,10 @@ def test_management_api_accepts_logins_across_failovers(request, rmq_observe, rm
     require_no_gap(logins[DEAD].gaps)
     if logins[DEAD].is_kept_out:
         deselect(request.node, KEPT_OUT, [LOGIN_NOT_TESTED])
-    diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SERVED)
+    diagnosis = rmq_observe.diagnose(Symptom.CONNECTIONS_SERVED)
     times = {phase: login.after for phase, login in logins.items()}
-    broker_limit = rmq_budget.of(BROKER_KILL, "connecting")
-    haproxy_limit = rmq_budget.of(BALANCER_FAILOVER, "connecting")
+    broker_limit = rmq_observe.budget.of(BROKER_KILL, "connecting")
+    haproxy_limit = rmq_observe.budget.of(BALANCER_FAILOVER, "connecting")
     api = "the management API"
     action = f"accept {IN_A_ROW} consecutive logins after the kill of"
     judge(
@@ -138,7 +129,7 @@ def test_management_api_accepts_logins_across_failovers(request, rmq_observe, rm
             "login_after_haproxy_kill", times[MOVED], haproxy_limit, api, f"{action} HAProxy", diagnosis=diagnosis
         ),
     )
-    verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(monitoring.history, situation=BROKER_KILL)
 
 
 def check_management(
@@ -184,7 +175,7 @@ def check_cluster(logins: Mapping[str, Login], cluster_names: frozenset[str]) ->
     traits=["kills_broker"],
     observes=[kill_broker_then_haproxy],
 )
-def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budget, rmq_diagnose):
+def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder, if there is one. In each phase,
     every running HAProxy must show a broker as UP if its AMQP and management ports are open, and otherwise as DOWN."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
@@ -206,10 +197,10 @@ def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budg
     page_count = sum(len(snapshot.pages) for snapshot in monitoring.snapshots.values())
     pages = format_count(page_count, "statistics page")
     reason = f"{pages} must match the brokers; mismatches: {format_findings(mismatches)}"
-    diagnosis = rmq_diagnose(Symptom.DEAD_BROKER, host=wrong_balancers)
+    diagnosis = rmq_observe.diagnose(Symptom.DEAD_BROKER, host=wrong_balancers)
     count = Count(len(mismatches), "pages")
     judge(check("statistics_match_state", not mismatches, reason, diagnosis, count, timed=True))
-    verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(monitoring.history, situation=BROKER_KILL)
 
 
 @scenario(
@@ -220,7 +211,7 @@ def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budg
     requires=["reference", "vip", "two_balancers"],
     observes=[kill_broker_then_haproxy],
 )
-def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe, rmq_budget, rmq_diagnose):
+def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe):
     """HAProxy gets SIGKILL on the VIP's holder and restarts. keepalived's ``notify`` script must log FAULT there,
     then MASTER on the peer within 2 s of the VIP's move, and then BACKUP on the former holder."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
@@ -234,7 +225,7 @@ def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe, rmq_budge
     seconds_apart = abs(offset.total_seconds())
     reason = f"MASTER was logged {seconds_apart:.1f} s from the VIP's move (limit {WRITTEN_WITHIN})"
     judge(check("notify_writes_each_transition", seconds_apart < WRITTEN_WITHIN.seconds, reason, timed=True))
-    verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(monitoring.history, situation=BROKER_KILL)
 
 
 def check_notice_order(old: Sequence[Notice], new: Sequence[Notice]) -> Verdict:
@@ -262,7 +253,7 @@ def check_notice_order(old: Sequence[Notice], new: Sequence[Notice]) -> Verdict:
     requires=["reference", "vip", "two_balancers"],
     observes=[kill_broker_then_haproxy],
 )
-def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe, rmq_budget, rmq_diagnose):
+def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. Each HAProxy must log only that
     broker going DOWN and UP, and must log in order the client sessions that ended while it served the VIP."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
@@ -272,7 +263,7 @@ def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe, rmq_bu
     for balancer, logged in monitoring.logs.sessions.items():
         require(logged.made >= ENOUGH_SESSIONS, f"only {format_count(logged.made, 'session')} went through {balancer}")
     judge(*check_session_log(monitoring.logs.sessions))
-    verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(monitoring.history, situation=BROKER_KILL)
 
 
 def judge_transitions(balancer: str, victim: Node, transitions: StatesByServer, written: StatesByServer) -> None:

@@ -22,7 +22,6 @@ from pytest_rmqha.testing import (
     Verdict,
     Workload,
     await_match,
-    build_checkers,
     check,
     check_time,
     check_vip_stays,
@@ -36,7 +35,6 @@ from pytest_rmqha.testing import (
     scenario,
     seconds,
     together,
-    verify,
     with_grace,
 )
 
@@ -57,13 +55,13 @@ CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its mi
     requires=["haproxy"],
     observes=[reload_haproxy],
 )
-def test_reloading_haproxy_keeps_the_established_sessions(request, rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
+def test_reloading_haproxy_keeps_the_established_sessions(request, rmq_observe, rmq_note):
     """On SIGUSR2, the old worker must keep its sessions and a new worker accept new ones. The VIP must stay."""
     reload = require_reload(request.node, rmq_observe(reload_haproxy))
 
     rmq_note(*reload.list_risks(), *reload.untried)
-    judge(check_sessions(reload, rmq_diagnose), *check_vip_stays(reload.holders, reload.vip_moves))
-    verify(reload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose, symptoms=[Symptom.RELOAD]))
+    judge(check_sessions(reload, rmq_observe.diagnose), *check_vip_stays(reload.holders, reload.vip_moves))
+    rmq_observe.verify_service(reload.history, situation=BALANCER_FAILOVER, symptoms=[Symptom.RELOAD])
 
 
 def check_sessions(reload: Reload, diagnose: Diagnoser) -> Verdict:
@@ -118,7 +116,7 @@ def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_n
 
 
 def is_listening(stage: Stage, proxy: Balancer) -> bool:
-    address = stage.stack.vip.address if stage.stack.vip else proxy.address
+    address = stage.vip.address if stage.has_vip else proxy.address
     return dialling.probe(address, stage.services.front.port, 0.5) == PortState.OPEN
 
 

@@ -10,14 +10,12 @@ DNS is imitated by two names in the load client's /etc/hosts:
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.clients.host_names import write_hosts
+from pytest_rmqha.probes.clients.reconnects import await_first_events
 from pytest_rmqha.probes.events import find_injection_time
-from pytest_rmqha.probes.waits import poll_for_last_answer
 from pytest_rmqha.testing import (
-    Budget,
     ClientEventKind,
     Cluster,
     History,
@@ -30,12 +28,10 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
     killed,
-    list_client_events,
     matches_in_time,
     poll_until,
     seconds,
 )
-from pytest_rmqha.testing.stack import SHORT_HEARTBEAT
 
 LIST_HOST = "brokers.rmqha"
 SINGLE_HOST = "broker.rmqha"
@@ -72,7 +68,7 @@ def kill_broker_of_clients(stage: Stage) -> Reconnections:
     consumers_queue = stage.replicated(QUEUE, home=keeper)
     workload = stage.workload(publishers_queue, consumers_queue)
     try:
-        _write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (victim,)})
+        write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (victim,)})
         with workload.running():
             streams = _start_publishers(stage, workload, victim)
             client_nodes = cluster.clients()
@@ -83,15 +79,17 @@ def kill_broker_of_clients(stage: Stage) -> Reconnections:
             with stage.chaos.inject(killed(cluster, victim)):
                 killed_at = find_injection_time(stage.events)
                 _await_down(stage, victim)
-                _write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (keeper,)})
+                write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (keeper,)})
                 repointed_at = clock.now()
-                confirmed_at = _await_events(stage, ClientEventKind.FIRST_CONFIRM, tuple(streams.values()), killed_at)
-                delivered_at = _await_events(stage, ClientEventKind.FIRST_DELIVERY, (consumer,), killed_at)
+                confirmed_at = await_first_events(
+                    stage, ClientEventKind.FIRST_CONFIRM, tuple(streams.values()), killed_at
+                )
+                delivered_at = await_first_events(stage, ClientEventKind.FIRST_DELIVERY, (consumer,), killed_at)
 
             workload.await_progress(within=seconds(15))
             consumers_after = _await_consumers(cluster, consumer_count)
     finally:
-        _write_hosts(stage, {})
+        write_hosts(stage, {})
 
     return Reconnections(
         history=workload.history,
@@ -104,21 +102,6 @@ def kill_broker_of_clients(stage: Stage) -> Reconnections:
         consumers_after=consumers_after,
         delivered_again_after=delivered_at[consumer] - killed_at,
     )
-
-
-def _write_hosts(stage: Stage, names: dict[str, tuple[Node, ...]]) -> None:
-    """Replace the load client's ``.rmqha`` host entries. The file is a mount, so it is written in place."""
-    entries = ""
-    for name, nodes in names.items():
-        for node in nodes:
-            entries += f"{node.address} {name}\\n"
-    commands = [
-        "echo 'multi on' >/etc/host.conf",  # resolve a name to all its addresses, not only to the first
-        "grep -v '\\.rmqha$' /etc/hosts >/tmp/hosts",
-        f"printf '{entries}' >>/tmp/hosts",
-        "cat /tmp/hosts >/etc/hosts",
-    ]
-    stage.stack.client.run("sh", "-c", "; ".join(commands))
 
 
 def _start_publishers(stage: Stage, workload: Workload, victim: Node) -> dict[str, str]:
@@ -182,76 +165,4 @@ def _await_down(stage: Stage, node: Node) -> bool:
         lambda pages: all(page == {"DOWN"} for page in pages),
         what=f"{node} to be marked DOWN on every balancer",
         within=REPOINTED_WITHIN,
-    )
-
-
-def _await_events(stage: Stage, kind: str, clients: tuple[str, ...], since: float) -> dict[str, float]:
-    """Return when each client first reported the event ``kind`` after ``since``, or infinity on a timeout."""
-
-    def find_first_times() -> dict[str, float]:
-        times: dict[str, float] = {}
-        for event in list_client_events(stage.events, kind):
-            if event.subject in clients and event.at > since:
-                times.setdefault(event.subject, event.at)
-        return times
-
-    times = poll_until(
-        find_first_times,
-        lambda times: set(times) == set(clients),
-        what=f"{kind} of {', '.join(clients)} after the kill",
-        within=seconds(20),
-    )
-    return {client: times.get(client, math.inf) for client in clients}
-
-
-# The functions below count subscriptions after clients have reconnected. A broker includes those of abandoned
-# connections until their heartbeats expire, so the count first rises and then falls back.
-COUNTED_WITHIN = seconds(10)
-STABLE_FOR = SHORT_HEARTBEAT  # seconds in which every client notices that its connection is dead
-# Two missed heartbeats, the check that detects them, and the time that the count must then be stable.
-GONE_WITHIN = seconds(3 * SHORT_HEARTBEAT + 10 + STABLE_FOR)
-
-
-def await_more_subscriptions(cluster: Cluster, queues: Sequence[str], *, than: int) -> int:
-    """Return the number of subscriptions to the queues once it exceeds ``than``, or on a timeout."""
-    return _poll_count(cluster, queues, lambda count: count > than, COUNTED_WITHIN)
-
-
-def await_stable_subscriptions(cluster: Cluster, queues: Sequence[str], wanted: int) -> int:
-    """Wait for the count to stay at ``wanted``: a stale and a missing consumer can briefly cancel each other out."""
-    return _poll_count(cluster, queues, _StableCount(wanted).observe, GONE_WITHIN)
-
-
-@dataclass
-class _StableCount:
-    """Tracks how long a count has had the wanted value."""
-
-    wanted: int
-    correct_since: float | None = None
-
-    def observe(self, count: int) -> bool:
-        """Record a count, and return whether it has been correct for ``STABLE_FOR`` seconds."""
-        if count != self.wanted:
-            self.correct_since = None
-            return False
-        if self.correct_since is None:
-            self.correct_since = clock.now()
-        return clock.now() - self.correct_since >= STABLE_FOR
-
-
-def _poll_count(cluster: Cluster, queues: Sequence[str], is_expected: Callable[[int], bool], within: Budget) -> int:
-    """Return the first count that ``is_expected``, the last one on a timeout, or 0 if no broker answered."""
-
-    def count_subscriptions() -> int:
-        api = cluster.any_answering().api
-        return sum(api.consumers(cluster.vhost, queue) for queue in queues)
-
-    return poll_for_last_answer(
-        count_subscriptions,
-        is_expected,
-        default=0,
-        what="the expected number of subscriptions",
-        within=within,
-        every=0.5,
-        ignore=(ToolFailed, KeyError),
     )

@@ -1,27 +1,28 @@
 """Clients: what a client can rely on, and what it must handle itself."""
 
 import dataclasses
-import math
-from collections.abc import Sequence
 
 import pytest
 
 from pytest_rmqha.probes.clients.default_publisher import DefaultPublisherResult
+from pytest_rmqha.probes.clients.ordinary_waits import check_bounds
+from pytest_rmqha.probes.clients.subscriptions import (
+    SubscriptionExpiry,
+    await_more_subscriptions,
+    watch_stale_subscriptions,
+)
+from pytest_rmqha.probes.clients.unroutable import is_not_found
 from pytest_rmqha.probes.events import find_injection_time
+from pytest_rmqha.probes.vip.failover_checks import build_diagnoser
 from pytest_rmqha.probes.vip.takeover import find_successor
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
-    BROKER_KILL,
-    PROXY_CHECKS,
     ClientEventKind,
-    Cluster,
     Symptom,
     Verdict,
     build_checkers,
-    build_safety_checkers,
     check,
     check_time,
-    clock,
     diagnose_all,
     find_clients,
     format_count,
@@ -30,16 +31,15 @@ from pytest_rmqha.testing import (
     keepalived_stopped,
     loss_is_seen,
     require,
-    rule_out,
     scenario,
     seconds,
     verify,
 )
 
 from ..node_failure.leader_killed import kill_leader_node
-from .heartbeat_waits import check_bounds, move_vip_and_await_heartbeats
-from .reconnection import await_more_subscriptions, await_stable_subscriptions, kill_broker_of_clients
-from .unsafe_clients import BACKLOG, PERSISTENT_MESSAGES, SENT_WHILE_FROZEN, is_not_found, kill_broker_of_unsafe_clients
+from .heartbeat_waits import move_vip_and_await_heartbeats
+from .reconnection import kill_broker_of_clients
+from .unsafe_clients import BACKLOG, PERSISTENT_MESSAGES, SENT_WHILE_FROZEN, kill_broker_of_unsafe_clients
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
@@ -56,13 +56,13 @@ CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
     on_servers=True,
     observes=[kill_leader_node],
 )
-def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe, rmq_diagnose):
+def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe):
     """A publisher has up to 500 unconfirmed messages for a replicated queue when the leader, its node, gets SIGKILL.
     They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""
     kill = rmq_observe(kill_leader_node)
 
-    stream = kill.flood
-    in_flight = kill.flood_unanswered
+    stream = kill.burst
+    in_flight = kill.burst_unanswered
     require(in_flight, "no publish was awaiting its confirm at the kill")
 
     republished = stream.republished.count()
@@ -78,7 +78,7 @@ def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_obse
         check("republished_messages_are_confirmed", not unanswered, confirm_reason),
         check("republished_messages_arrive", arrived == in_flight, delivery_reason),
     )
-    verify(kill.history, *build_safety_checkers(rmq_diagnose))
+    rmq_observe.verify_safety(kill.history)
 
 
 def describe_outage(publisher: DefaultPublisherResult) -> str:
@@ -105,7 +105,7 @@ def show_in_summary(verdict: Verdict) -> Verdict:
     requires=["no_stranded_publishers"],
     observes=[kill_leader_node],
 )
-def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_budget, rmq_diagnose):
+def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own."""
     publisher = rmq_observe(kill_leader_node).default_publisher
 
@@ -113,8 +113,8 @@ def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_bu
     if publisher.has_known_hang:  # no setting is to blame, and the report lists it as a known risk
         judge(show_in_summary(check("default_publisher_outage", True, describe_outage(publisher))))
         return
-    limit = rmq_budget.of(BROKER_KILL, "publishing")
-    diagnosis = diagnose_all(rmq_diagnose, [Symptom.NOT_RETRIED, Symptom.DEAD_BROKER])
+    limit = rmq_observe.limit("publishing")
+    diagnosis = diagnose_all(rmq_observe.diagnose, [Symptom.NOT_RETRIED, Symptom.DEAD_BROKER])
     recovered = check("default_publisher_recovers", publisher.served_at_last, describe_outage(publisher), timed=True)
     in_time = check_time(
         "default_publisher_resumes_in_time",
@@ -147,12 +147,12 @@ def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_obser
     requires=["vip_amqp", "two_balancers"],
     observes=[move_vip_and_await_heartbeats],
 )
-def test_waits_of_ordinary_clients_stay_within_the_gates_bounds(rmq_observe, rmq_diagnose):
+def test_waits_of_ordinary_clients_stay_within_the_gates_bounds(rmq_observe):
     """keepalived gets SIGTERM on the VIP's holder. The gate only bounds what follows; this test sits it out."""
     move = rmq_observe(move_vip_and_await_heartbeats)
 
     judge(*check_bounds(move.record))
-    verify(move.history, *build_safety_checkers(rmq_diagnose))
+    rmq_observe.verify_safety(move.history)
 
 
 @scenario(
@@ -179,14 +179,14 @@ def test_old_holders_sessions_keep_messages_until_their_heartbeats_expire(rmq_ob
     profile="nightly",
     observes=[kill_broker_of_clients],
 )
-def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budget, rmq_diagnose):
+def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe):
     """The consumer's node gets SIGKILL; its replicated queue is led elsewhere. No stale subscription may remain."""
     kill = rmq_observe(kill_broker_of_clients)
 
     expected = kill.consumers_started
     require(kill.consumers_before == expected, f"{kill.consumers_before} of {expected} consumers were subscribed")
 
-    limit = rmq_budget.of(BROKER_KILL, "recovery")
+    limit = rmq_observe.limit("recovery")
     reason = f"the broker counts {format_count(kill.consumers_after, 'consumer')}; expected {expected}"
     deliveries_resume = check_time(
         "deliveries_flow_again",
@@ -198,7 +198,7 @@ def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budge
     )
     subscribed_once = check("subscribed_once_again", kill.consumers_after == expected, reason, timed=True)
     judge(deliveries_resume, subscribed_once)
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario("K4", profile="nightly", requires=["vip_amqp", "two_balancers"], seconds=43, faults=[keepalived_stopped])
@@ -225,30 +225,7 @@ def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(rmq_stage):
     require(reconnected_consumers, "no consumer had to subscribe again when the VIP moved")
 
     judge(check_no_stale_subscription(expiry, expected=subscriptions))
-    verify(
-        workload.history,
-        *build_checkers(rmq_stage.budget, BALANCER_FAILOVER, rule_out(rmq_stage.diagnose, *PROXY_CHECKS)),
-    )
-
-
-@dataclasses.dataclass(frozen=True)
-class SubscriptionExpiry:
-    """How many subscriptions the brokers counted after the consumers had reconnected."""
-
-    peak_count: int  # while stale subscriptions existed beside the new ones
-    final_count: int
-    took: float  # seconds until the count was as expected; infinity if it never was
-
-
-def watch_stale_subscriptions(
-    cluster: Cluster, queues: Sequence[str], *, expected: int, since: float
-) -> SubscriptionExpiry:
-    """Wait for the count to rise as the consumers subscribe again, and to fall back as their old sessions expire."""
-    peak_count = await_more_subscriptions(cluster, queues, than=expected)
-    final_count = await_stable_subscriptions(cluster, queues, expected)
-    if final_count != expected:
-        return SubscriptionExpiry(peak_count, final_count, took=math.inf)
-    return SubscriptionExpiry(peak_count, final_count, took=clock.now() - since)
+    verify(workload.history, *build_checkers(rmq_stage.budget, BALANCER_FAILOVER, build_diagnoser(rmq_stage)))
 
 
 def check_no_stale_subscription(expiry: SubscriptionExpiry, *, expected: int) -> Verdict:
@@ -268,7 +245,7 @@ def check_no_stale_subscription(expiry: SubscriptionExpiry, *, expected: int) ->
     profile="nightly",
     observes=[kill_broker_of_clients],
 )
-def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rmq_budget, rmq_diagnose):
+def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe):
     """A node gets SIGKILL under three publishers, which use a list of all nodes, a name that is then repointed, and
     the entry point. Their replicated queue is led elsewhere, and each must get a confirm again in time."""
     kill = rmq_observe(kill_broker_of_clients)
@@ -278,7 +255,7 @@ def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rm
 
     detail = format_seconds({**kill.back_after, "name change": kill.name_changed_after})
     slowest = max(kill.back_after.values())
-    limit = rmq_budget.of(BROKER_KILL, "recovery")
+    limit = rmq_observe.limit("recovery")
     in_time = check_time(
         "clients_reconnect_in_time",
         slowest,
@@ -289,7 +266,7 @@ def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rm
         history=kill.history,
     )
     judge(in_time)
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario(
@@ -356,9 +333,9 @@ def test_exchange_without_bindings_accepts_and_drops_a_message(rmq_observe):
 
 
 @scenario("K11", kind="promise", profile="nightly", observes=[kill_broker_of_unsafe_clients])
-def test_client_with_confirms_and_manual_acks_loses_nothing(rmq_observe, rmq_diagnose):
+def test_client_with_confirms_and_manual_acks_loses_nothing(rmq_observe):
     """A node is frozen, then gets SIGKILL, under clients that use confirms, persistent messages and manual
     acknowledgements, and that reconnect. Their unreplicated queue is on another node."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)
 
-    verify(kill.careful, *build_safety_checkers(rmq_diagnose))
+    rmq_observe.verify_safety(kill.careful)

@@ -11,30 +11,24 @@ The experiment also publishes to an unbound exchange and reads from an undeclare
 from __future__ import annotations
 
 import dataclasses
-import re
 from dataclasses import dataclass
 
+from pytest_rmqha.probes.clients.unroutable import (
+    UnroutableResult,
+    publish_and_get,
+)
 from pytest_rmqha.probes.waits import await_counter, read_counter
 from pytest_rmqha.testing import (
-    Cluster,
     History,
     Node,
     Stage,
     Stream,
-    ToolFailed,
     Workload,
     experiment,
     frozen,
     killed,
     seconds,
 )
-from pytest_rmqha.testing.stack import Bitmap
-
-UNBOUND_EXCHANGE = "my-new-exchange"
-UNDECLARED_QUEUE = "my-new-queue"
-MESSAGE = {"properties": {}, "routing_key": "test", "payload": "hello, world", "payload_encoding": "string"}
-GET_ONE = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
-NOT_FOUND = re.compile(r"not.found", re.IGNORECASE)  # "NOT_FOUND" or "Object Not Found"
 
 # Each of these names both a queue and the stream of messages that is published to it.
 CAREFUL = "careful"
@@ -48,34 +42,6 @@ BACKLOG = 12_000  # the messages that wait for the auto-acknowledging consumer
 BACKLOG_MESSAGE_BYTES = 4_000
 TRANSIENT_MESSAGES = 300
 SENT_WHILE_FROZEN = 200
-
-
-@dataclass(frozen=True)
-class UnroutableResult:
-    """The broker's responses to an unroutable message and to a read from an undeclared queue."""
-
-    published: dict[str, object]  # the response to the publish
-    got: str  # the response to the read, or its error
-
-
-def publish_and_get(cluster: Cluster) -> UnroutableResult:
-    """Publish to an exchange without bindings, and read from a queue that does not exist."""
-    api = cluster.any_answering().api
-    vhost = cluster.vhost
-    api.put_exchange(vhost, UNBOUND_EXCHANGE)
-    published = api.ask("POST", f"exchanges/{vhost}/{UNBOUND_EXCHANGE}/publish", MESSAGE, timeout=15)
-    try:
-        got = str(api.ask("POST", f"queues/{vhost}/{UNDECLARED_QUEUE}/get", GET_ONE, timeout=15))
-    except KeyError as missing:
-        details = " ".join(getattr(missing, "__notes__", ()))
-        got = f"NOT_FOUND: {details}"
-    except ToolFailed as refused:
-        got = str(refused)
-    return UnroutableResult(published=dict(published), got=got)
-
-
-def is_not_found(answer: str) -> bool:
-    return NOT_FOUND.search(answer) is not None
 
 
 @dataclass(frozen=True)
@@ -123,7 +89,7 @@ def kill_broker_of_unsafe_clients(stage: Stage) -> UnsafeClients:
         careful=dataclasses.replace(history, streams=(streams[CAREFUL],)),
         unconfirmed=unconfirmed,
         sent_while_frozen=sent,
-        never_arrived=(Bitmap.first(unconfirmed.attempted) - unconfirmed.delivered).count(),
+        never_arrived=(unconfirmed.unknown - unconfirmed.delivered).count(),  # without confirms, all are unknown
         auto_acked=streams[AUTO_ACKED],
         taken_before_freeze=taken,
         transient=streams[TRANSIENT],

@@ -1,7 +1,7 @@
 """Node failure: the effect on queues and clients when one broker is killed, stopped or frozen.
 
 The *victim* is the broker that fails, and the *keeper* one that keeps running. A queue's *home* is the broker on which
-it is declared. The standard workload uses two queues, ``ha.load`` and ``quorum.load``.
+it is declared, and which leads it at first.
 """
 
 from collections.abc import Sequence
@@ -12,11 +12,12 @@ from pytest_rmqha.probes.balancers.detection import check_misrouted, omit_attemp
 from pytest_rmqha.probes.balancers.reaction import await_lasting_service
 from pytest_rmqha.probes.events import find_injection_time, require_graceful_stops
 from pytest_rmqha.probes.queues import unreplicated_queues as plain
-from pytest_rmqha.probes.queues.failover import await_failover, check_new_leaders
+from pytest_rmqha.probes.queues.failover import check_leader_has_changed, check_leader_was_in_sync
+from pytest_rmqha.probes.queues.held_batches import BATCH
+from pytest_rmqha.probes.queues.single_active_consumer import add_consumer_timeout_cost
 from pytest_rmqha.probes.queues.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
 from pytest_rmqha.probes.waits import await_counter, read_counter
 from pytest_rmqha.testing import (
-    BROKER_KILL,
     ClientEventKind,
     Count,
     Event,
@@ -29,8 +30,6 @@ from pytest_rmqha.testing import (
     Verdict,
     Workload,
     await_match,
-    build_checkers,
-    build_safety_checkers,
     check,
     check_time,
     clock,
@@ -52,16 +51,13 @@ from pytest_rmqha.testing import (
     scenario,
     seconds,
     stopped,
-    verify,
 )
 
 from .follower_killed import MESSAGES, a_followers_node_is_killed
 from .leader_killed import PLAIN_PERSISTENT, kill_leader_node
 from .unacknowledged_messages import (
-    BATCH,
     BATCH_QUEUES,
     SINGLE_MESSAGE_QUEUES,
-    add_consumer_timeout_cost,
     kill_leader_with_unsettled_messages,
     the_leaders_app_is_stopped,
 )
@@ -80,19 +76,33 @@ EARLIEST_DETECTION = 0.75  # a silent peer is detected after 0.75 to 1.25 times 
     traits=["dead_broker", "kills_broker"],
     requires=["quorum"],
     on_servers=True,
-    observes=[kill_leader_node],
+    seconds=20,
+    faults=[killed],
+    under_load=True,
 )
-def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
-    rmq_observe, rmq_budget, rmq_diagnose, rmq_series
-):
-    """One node leads a quorum queue and a mirrored one (``ha-mode: all``, automatic sync, ``when-synced`` promotion).
-    It gets SIGKILL under load. On a stack without mirroring, both are quorum queues."""
-    # The node has live traffic, a backlog, unacknowledged deliveries and unconfirmed publishes when Docker kills it.
-    # kill_leader_node injects that fault once, for all the tests that observe it.
-    kill = rmq_observe(kill_leader_node)
+def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(rmq_stage):
+    """The node that leads a mirrored and a quorum queue gets SIGKILL under load. Other nodes must take both over."""
+    cluster = rmq_stage.cluster
+    victim = rmq_stage.choose_broker_with_clients(preferred=cluster.nodes[1])
+    mirrored = rmq_stage.replicated("ha.load", home=victim)  # a quorum queue too, if the stack mirrors none
+    quorum = rmq_stage.quorum("quorum.load", home=victim)
+    led_elsewhere = rmq_stage.replicated("ha.elsewhere", home=cluster.others(victim)[0])
+    workload = rmq_stage.workload(mirrored, quorum, led_elsewhere, rate=20)
+    rmq_stage.add_backlog(workload, victim)  # queued and unacknowledged messages, which the kill could destroy
+    synced_peers = cluster.replicas(mirrored).in_sync - {victim.name}
 
-    judge(*check_new_leaders(kill.failover, rmq_series))
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    with workload.running():
+        rmq_stage.place_publishers(workload, led_elsewhere, victim)  # these lose their connection, but not their queue
+        with rmq_stage.chaos.inject(killed(cluster, victim)):
+            promoted = cluster.await_leader(mirrored, other_than=victim, within=seconds(15))
+            elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
+            # The victim stays down until the balancers have reacted, and clients are still served after that.
+            await_lasting_service(rmq_stage, workload, since=clock.now())
+
+    judge(check_leader_was_in_sync(promoted, synced_peers, rmq_stage.series), check_leader_has_changed(elected, victim))
+    # A balancer may route new connections to the victim until it notices the kill. Scenario N5 judges those attempts.
+    history = omit_attempts_routed_to_victim(rmq_stage, workload.history)
+    rmq_stage.verify_service(history)
 
 
 @scenario(
@@ -109,17 +119,23 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
 )
 def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage):
     """The leaders' node gets SIGTERM under load. A synchronised mirror and a quorum queue follower must take over."""
-    victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
+    cluster = rmq_stage.cluster
+    victim = rmq_stage.choose_broker_with_clients(preferred=cluster.nodes[-1])
     workload = rmq_stage.workload_led_by(victim)
-    in_sync = rmq_stage.cluster.replicas("ha.load").in_sync
+    mirrored, quorum = workload.queues
+    synced_peers = cluster.replicas(mirrored).in_sync - {victim.name}
     rmq_stage.add_backlog(workload, victim)
 
-    with workload.running(), rmq_stage.chaos.inject(stopped(rmq_stage.cluster, victim)):
-        failover = await_failover(rmq_stage.cluster, victim, in_sync)
+    with workload.running(), rmq_stage.chaos.inject(stopped(cluster, victim)):
+        promoted = cluster.await_leader(mirrored, other_than=victim, within=seconds(15))
+        elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
         await_lasting_service(rmq_stage, workload, since=clock.now())
 
     history = omit_attempts_routed_to_victim(rmq_stage, workload.history)
-    judge(*check_new_leaders(failover, rmq_stage.series, ends="shutdown"))
+    judge(
+        check_leader_was_in_sync(promoted, synced_peers, rmq_stage.series, ends="shutdown"),
+        check_leader_has_changed(elected, victim),
+    )
     rmq_stage.verify_service(history)
     require_graceful_stops(rmq_stage.events)
 
@@ -136,22 +152,25 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage):
 )
 def test_leader_is_replaced_when_its_host_is_killed(rmq_stage):
     """The host of both queue leaders is killed, so peers, balancers and clients time out instead of being refused."""
+    cluster = rmq_stage.cluster
     victim = choose_host_to_kill(rmq_stage)
     workload = rmq_stage.workload_led_by(victim)
-    in_sync = rmq_stage.cluster.replicas("ha.load").in_sync
+    mirrored, quorum = workload.queues
+    synced_peers = cluster.replicas(mirrored).in_sync - {victim.name}
 
-    with workload.running(), rmq_stage.chaos.inject(host_killed(rmq_stage.cluster, victim)):
-        failover = await_failover(rmq_stage.cluster, victim, in_sync)
+    with workload.running(), rmq_stage.chaos.inject(host_killed(cluster, victim)):
+        promoted = cluster.await_leader(mirrored, other_than=victim, within=seconds(15))
+        elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
         workload.await_progress(within=seconds(15))
 
-    judge(*check_new_leaders(failover, rmq_stage.series))
+    judge(check_leader_was_in_sync(promoted, synced_peers, rmq_stage.series), check_leader_has_changed(elected, victim))
     rmq_stage.verify_service(workload.history)
 
 
 def choose_host_to_kill(stage: Stage) -> Node:
     """Return the last broker whose host has neither the VIP nor the only proxy. V2 and G13 kill such a host."""
     candidates = list(stage.cluster.nodes)
-    proxies = stage.stack.vip.holders() if stage.stack.vip else stage.entry_proxies
+    proxies = stage.vip.holders() if stage.has_vip else stage.entry_proxies
     if len(proxies) == 1:
         candidates = [node for node in candidates if node.address != proxies[0].address]
     return candidates[-1]
@@ -167,7 +186,7 @@ def choose_host_to_kill(stage: Stage) -> Node:
     on_servers=True,
     observes=[kill_leader_node],
 )
-def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rmq_budget, rmq_diagnose):
+def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe):
     """A node gets SIGKILL while its clients publish to a replicated queue on another node, whose leader must stay."""
     kill = rmq_observe(kill_leader_node)
 
@@ -181,14 +200,13 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     missing = sorted(set(kill.clients_on_victim) - kill.reconnected)
     reason = f"{len(missing)} of {len(kill.clients_on_victim)} clients of the killed {kill.victim} did not reconnect"
     count = Count(len(missing), "clients")
-    diagnosis = diagnose_all(rmq_diagnose, [Symptom.NOT_RETRIED, Symptom.DEAD_BROKER])
+    diagnosis = diagnose_all(rmq_observe.diagnose, [Symptom.NOT_RETRIED, Symptom.DEAD_BROKER])
     clients_reconnect = check("clients_of_the_killed_node_reconnect", not missing, reason, diagnosis, count, timed=True)
 
-    limit = rmq_budget.of(BROKER_KILL, "connecting")
-    judge(
-        leader_stays, clients_reconnect, *check_misrouted(kill.misrouted, kill.slowest_detection, limit, rmq_diagnose)
-    )
-    verify(kill.history, *build_safety_checkers(rmq_diagnose))
+    limit = rmq_observe.limit("connecting")
+    new_connections = check_misrouted(kill.misrouted, kill.detection.amqp, limit, rmq_observe.diagnose)
+    judge(leader_stays, clients_reconnect, *new_connections)
+    rmq_observe.verify_safety(kill.history)
 
 
 @scenario(
@@ -200,9 +218,7 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     requires=["quorum"],
     observes=[kill_leader_node],
 )
-def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
-    rmq_observe, rmq_budget, rmq_diagnose, rmq_series
-):
+def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(rmq_observe, rmq_series):
     """The node of a durable classic queue gets SIGKILL. A redeclaration must fail with NOT_FOUND or time out.
     Once the node is back, every node must report the queue's 200 persistent messages."""
     kill = rmq_observe(kill_leader_node)
@@ -213,7 +229,7 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     is_complete = all(count == PLAIN_PERSISTENT for count in counts.values())
     reason = f"messages in the unmirrored queue, by node: {format_remaining(counts)}; expected {PLAIN_PERSISTENT}"
     judge(check("persistent_messages_remain", is_complete, reason))
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario(
@@ -225,7 +241,7 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     requires=["quorum"],
     observes=[a_followers_node_is_killed],
 )
-def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_observe, rmq_budget, rmq_diagnose):
+def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_observe):
     """A node that leads neither loaded queue gets SIGKILL. Once back, it must resynchronise its replicas of both."""
     kill = rmq_observe(a_followers_node_is_killed)
 
@@ -241,7 +257,7 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_obs
         in_sync = kill.after[queue].in_sync
         reason = f"a test queue was synchronised on {format_names(in_sync)}; {kill.victim} must be among them"
         judge(check("follower_resynchronises", kill.victim in in_sync, reason))
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario(
@@ -253,7 +269,7 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_obs
     requires=["quorum"],
     observes=[a_followers_node_is_killed],
 )
-def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_observe, rmq_budget, rmq_diagnose):
+def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_observe):
     """An unreplicated, a quorum and, if available, a mirrored queue must each carry 3,000 messages by both routes.
     A follower's node gets SIGKILL only afterwards, which must lose no confirmed message."""
     kill = rmq_observe(a_followers_node_is_killed)
@@ -270,7 +286,7 @@ def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_ob
     routes = ", ".join(str(route) for route in kill.measurements)
     reason = f"each route must confirm and deliver {MESSAGES} messages: {routes}"
     judge(check("a_queue_works_through_any_node", works, reason))
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario(
@@ -283,7 +299,7 @@ def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_ob
     requires=["quorum"],
     observes=[kill_leader_with_unsettled_messages],
 )
-def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(rmq_observe, rmq_budget, rmq_diagnose):
+def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(rmq_observe):
     """A mirrored (if available) and a quorum queue each confirm one message; within 2 s their leader gets SIGKILL."""
     kill = rmq_observe(kill_leader_with_unsettled_messages)
 
@@ -296,7 +312,7 @@ def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(rmq
     unmoved = [queue for queue in SINGLE_MESSAGE_QUEUES if kill.leaders[queue] == kill.victim]
     reason = f"every queue must get a new leader; still led by the killed {kill.victim}: {format_names(unmoved)}"
     judge(check("another_leader_is_elected", not unmoved, reason, count=Count(len(unmoved), "queues")))
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 def check_redeliveries(redelivered: int, series: Series) -> Verdict:
@@ -316,7 +332,7 @@ def check_redeliveries(redelivered: int, series: Series) -> Verdict:
     requires=["quorum"],
     observes=[kill_leader_with_unsettled_messages],
 )
-def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, rmq_budget, rmq_diagnose, rmq_series):
+def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, rmq_series):
     """Two consumers each hold 50 unacknowledged messages when the node that leads their queues gets SIGKILL.
     One, on that node, reads a quorum queue. The other stays connected, and gets repeats only from a mirrored queue."""
     kill = rmq_observe(kill_leader_with_unsettled_messages)
@@ -332,7 +348,7 @@ def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, 
         check("batch_is_redelivered", repeated == dict.fromkeys(BATCH_QUEUES, BATCH), repeat_reason),
         check("batch_is_flagged_as_redelivered", not any(unflagged.values()), flag_reason),
     )
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario(
@@ -344,7 +360,7 @@ def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, 
     requires=["quorum"],
     observes=[kill_leader_with_unsettled_messages],
 )
-def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe, rmq_budget):
+def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe):
     """A quorum queue has ``x-single-active-consumer``. The active consumer's node, not the leader's, gets SIGKILL.
     The waiting consumer must take over within the delivery limit plus any ``consumer_disconnected_timeout``."""
     kill = rmq_observe(kill_leader_with_unsettled_messages)
@@ -353,7 +369,7 @@ def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe
 
     took = kill.taken_over_after
     timeout = kill.consumer_timeout
-    allowed = rmq_budget.of(BROKER_KILL, "delivery").seconds + timeout
+    allowed = rmq_observe.limit("delivery").seconds + timeout
     verdict = check_time("standby_consumer_takes_over", took, allowed, "the standby consumer", "catch up")
     judge(add_consumer_timeout_cost(verdict, timeout))
 
@@ -446,18 +462,19 @@ def list_partitions(node: Node) -> set[str]:
     requires=["quorum"],
     observes=[the_leaders_app_is_stopped],
 )
-def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(
-    rmq_observe, rmq_budget, rmq_diagnose, rmq_series
-):
+def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(rmq_observe, rmq_series):
     """``rabbitmqctl stop_app`` runs on the leaders' node under load. Synchronised replicas must take over.
     A consumer on another node must get its 50 unacknowledged messages again only if its queue is mirrored."""
     stop = rmq_observe(the_leaders_app_is_stopped)
 
     require(stop.state == ServiceState.RUNNING, f"the broker's service was {stop.state}")
     require(stop.is_running == "false", f"the broker application may still run (the node answered {stop.is_running})")
-    judge(*check_new_leaders(stop.failover, rmq_series, ends="shutdown"))
+    judge(
+        check_leader_was_in_sync(stop.promoted, stop.synced_peers, rmq_series, ends="shutdown"),
+        check_leader_has_changed(stop.elected, stop.victim),
+    )
     judge(check_redeliveries(stop.redelivered, rmq_series))
-    verify(stop.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(stop.history)
 
 
 def check_unavailable(response: str, series: Series) -> Verdict:
@@ -517,13 +534,13 @@ def check_deliveries_after_outage(unreplicated: UnreplicatedQueues) -> Verdict:
     [kill_leader_with_unsettled_messages, the_leaders_app_is_stopped],
     ids=["kill", "stop_app"],
 )
-def test_unreplicated_queue_keeps_persistent_messages(rmq_observe, rmq_budget, rmq_diagnose, rmq_series, failure):
+def test_unreplicated_queue_keeps_persistent_messages(rmq_observe, rmq_series, failure):
     """The node of two classic queues gets SIGKILL or ``stop_app``. The durable one must be unavailable meanwhile and
     keep only its persistent messages. The non-durable one, where allowed, must vanish and be declarable elsewhere."""
     outage = rmq_observe(failure)
 
     judge(*check_only_persistent_messages_survive(outage.unreplicated, rmq_series))
-    verify(outage.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(outage.history)
 
 
 @scenario("N15", profile="nightly", requires=["quorum"], seconds=18, faults=[stopped])

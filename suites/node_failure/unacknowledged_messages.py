@@ -10,12 +10,20 @@ N15, N18, S13 and S14 (docs/scenarios.md) share the kill, and N14 and N15 share 
 from __future__ import annotations
 
 import dataclasses
-from collections import Counter
 from dataclasses import dataclass
 
-from pytest_rmqha.probes.queues.failover import Failover, await_failover
+from pytest_rmqha.probes.queues.held_batches import (
+    count_redelivered,
+    hold_a_batch,
+    read_delivery_counts,
+    release_batch,
+)
+from pytest_rmqha.probes.queues.single_active_consumer import (
+    start_single_active_consumers,
+    time_takeover,
+)
 from pytest_rmqha.probes.queues.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
-from pytest_rmqha.probes.waits import await_connected, await_delivered, count_delivered, read_counter
+from pytest_rmqha.probes.waits import count_delivered, read_counter
 from pytest_rmqha.testing import (
     ClientEventKind,
     Cluster,
@@ -25,8 +33,6 @@ from pytest_rmqha.testing import (
     Node,
     Stage,
     Stream,
-    ToolFailed,
-    Verdict,
     Workload,
     app_stopped,
     await_match,
@@ -36,7 +42,6 @@ from pytest_rmqha.testing import (
     list_client_events,
     seconds,
 )
-from pytest_rmqha.testing.checks import QUORUM_MEMBERS, add_cost, describe_consumer_timeout_cost
 
 HALF_ACKED_QUEUE = "ha.halved"  # a queue of which the first half is acknowledged before the kill
 HALF = 100  # the messages in each half
@@ -50,10 +55,6 @@ SETTLED_STREAMS = ("halved.acked", "purged.before")  # the messages that must no
 SINGLE_MESSAGE_QUEUES = ("ha.one", "quorum.one")  # queues that confirm a single message just before the kill
 
 BATCH_QUEUES = ("ha.batch", "quorum.batch")  # queues whose consumer holds a batch without acknowledging it
-BATCH = 50
-
-IN_LINE = "quorum.in-line"  # a queue with a single active consumer, and a second one waiting in line
-IN_LINE_MESSAGES = 20
 
 
 @dataclass(frozen=True)
@@ -136,8 +137,7 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
         with stage.chaos.inject(_kill_after_confirm(cluster, victim, workload, kill)):
             leaders = _await_new_leaders(cluster, workload, victim)
             single_deliveries = _consume_single_messages(workload)
-            _await_takeover(workload, consumer_timeout)
-            taken_over_after = clock.now() - kill.down_at
+            taken_over_after = time_takeover(workload, consumer_timeout, since=kill.down_at)
 
             delivery_counts = read_delivery_counts(cluster, "quorum.batch", keeper, consumer_timeout)
             remaining_delivered = _consume_remaining(workload)
@@ -182,7 +182,10 @@ class AppStopped:
     """Observations of ``stop_app`` on the leader's node."""
 
     history: History
-    failover: Failover
+    victim: Node
+    synced_peers: frozenset[str]  # the other nodes that had the mirrored queue's messages before the stop
+    promoted: Node  # the new leader of the mirrored queue
+    elected: Node  # the new leader of the quorum queue
     state: str  # of the broker's service, while the application was stopped
     is_running: str  # the result of rabbit:is_running() meanwhile
     redelivered: int
@@ -196,7 +199,8 @@ def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
     keeper, *_, victim = cluster.nodes
     workload = stage.workload_led_by(victim)
     batch = stage.replicated("ha.batch", home=victim)
-    in_sync = cluster.replicas("ha.load").in_sync
+    mirrored, quorum = workload.queues
+    synced_peers = cluster.replicas(mirrored).in_sync - {victim.name}
     workload.prepare()
     unreplicated = UnreplicatedQueues(stage, workload, victim)
     unreplicated.fill()
@@ -204,7 +208,8 @@ def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
 
     with workload.running():
         with stage.chaos.inject(app_stopped(cluster, victim)):
-            failover = await_failover(cluster, victim, in_sync)
+            promoted = cluster.await_leader(mirrored, other_than=victim, within=seconds(15))
+            elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
             redelivered = count_redelivered(stage, workload, batch)
             unreplicated.probe_during_outage()
             state = victim.state()
@@ -216,7 +221,10 @@ def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
     unreplicated.count_deliveries()
     return AppStopped(
         history=workload.history,
-        failover=failover,
+        victim=victim,
+        synced_peers=synced_peers,
+        promoted=promoted,
+        elected=elected,
         state=state,
         is_running=is_running,
         redelivered=redelivered,
@@ -295,95 +303,3 @@ def _consume_single_messages(workload: Workload) -> dict[str, int]:
         within=seconds(20),
         error=InvariantNotUpheld,
     )
-
-
-def start_single_active_consumers(stage: Stage, workload: Workload, victim: Node, keeper: Node) -> int:
-    """Start the active consumer on the victim and a waiting one on the keeper. Return the first one's deliveries."""
-    stage.cluster.declare(IN_LINE, home=keeper, x_queue_type="quorum", x_single_active_consumer=True)
-    stage.cluster.await_synced(IN_LINE, copies=min(len(stage.cluster.nodes), QUORUM_MEMBERS))
-
-    workload.consume(IN_LINE, role="in-line.first", host=victim.address, reconnect=False)
-    await_connected(workload, "in-line.first")
-    workload.consume(IN_LINE, role="in-line.next", host=keeper.address, reconnect=True)
-    await_connected(workload, "in-line.next")
-
-    workload.publish_some(IN_LINE, IN_LINE_MESSAGES, stream="in-line.before")
-    what = "deliveries to the active consumer"
-    return await_delivered(workload, "in-line.before", IN_LINE_MESSAGES, what=what, within=seconds(10))
-
-
-def add_consumer_timeout_cost(verdict: Verdict, timeout: float) -> Verdict:
-    """Report what a long ``consumer_disconnected_timeout`` costs, because the limit of the verdict allows for it."""
-    return add_cost(verdict, describe_consumer_timeout_cost(timeout))
-
-
-def _await_takeover(workload: Workload, timeout: float) -> None:
-    """Wait until the waiting consumer receives new messages. The configuration allows a delay of ``timeout``."""
-    workload.publish_some(IN_LINE, IN_LINE_MESSAGES, stream="in-line")
-    what = "deliveries to the waiting consumer"
-    within = seconds(20 + timeout)
-    await_delivered(workload, "in-line", IN_LINE_MESSAGES, what=what, within=within, error=InvariantNotUpheld)
-
-
-def hold_a_batch(workload: Workload, queue: str, on: Node, *, reconnect: bool = True) -> None:
-    """Publish the stream ``batch.<queue>`` and hold all of it in a consumer that is connected directly to ``on``."""
-    stream = f"batch.{queue}"
-    workload.publish_some(queue, BATCH, stream=stream)
-    workload.consume(queue, role=f"holder.{queue}", host=on.address, hold=True, prefetch=2 * BATCH, reconnect=reconnect)
-    what = f"the consumer of {queue} to hold the entire batch"
-    await_delivered(workload, stream, BATCH, what=what, within=seconds(15))
-
-
-def count_redelivered(stage: Stage, workload: Workload, queue: str) -> int:
-    """Return the number of redeliveries to the holder. A promoted mirror redelivers all; a quorum queue need not."""
-    if not stage.series.has_mirrors:
-        return _count_repeated(workload, queue)
-    return await_match(
-        lambda: _count_repeated(workload, queue),
-        lambda repeated: repeated >= BATCH,
-        what=f"the batch of {queue} to be redelivered",
-        within=seconds(20),
-        error=InvariantNotUpheld,
-    )
-
-
-def _count_repeated(workload: Workload, queue: str) -> int:
-    entries = {entry["name"]: entry for entry in workload.ledger()["streams"]}
-    return Stream.of(entries[f"batch.{queue}"]).repeated.count()
-
-
-def read_delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> dict[int, int]:
-    """Return the number of messages per delivery count, by reading the batch through the API and requeuing it.
-
-    A quorum queue requeues a lost consumer's messages in one step, so the first non-empty answer is complete.
-    ``timeout`` is how long the queue waits before it does so.
-    """
-
-    def peek() -> list[dict[str, object]]:
-        body = {"count": 2 * BATCH, "ackmode": "reject_requeue_true", "encoding": "auto"}
-        return list(via.api.ask("POST", f"queues/{cluster.vhost}/{queue}/get", body, timeout=10))
-
-    messages = await_match(
-        peek,
-        bool,
-        what=f"the batch of {queue} to be requeued",
-        within=seconds(20 + timeout),
-        every=0.5,
-        ignore=(ToolFailed, KeyError),
-        error=InvariantNotUpheld,
-    )
-    return dict(Counter(_get_delivery_count(message) for message in messages))
-
-
-def release_batch(workload: Workload, queue: str) -> None:
-    """Stop the holder and consume what it held."""
-    workload.stop(role=f"holder.{queue}", within=30)
-    workload.consume(queue)
-
-
-def _get_delivery_count(message: dict[str, object]) -> int:
-    properties = message.get("properties")
-    headers = properties.get("headers", {}) if isinstance(properties, dict) else {}
-    if "x-acquired-count" in headers:  # the header's name from 4.3 on
-        return int(headers["x-acquired-count"])
-    return int(headers.get("x-delivery-count", 0))

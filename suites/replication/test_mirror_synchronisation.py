@@ -24,8 +24,6 @@ from pytest_rmqha.testing import (
     Verdict,
     Workload,
     app_stopped,
-    build_checkers,
-    build_safety_checkers,
     check,
     drained_and_stopped,
     experiment,
@@ -175,7 +173,7 @@ def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     requires=["mirroring_policy", "quorum"],
     observes=[kill_leader_node],
 )
-def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_diagnose):
+def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe):
     """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
     kill = rmq_observe(kill_leader_node)
 
@@ -197,7 +195,7 @@ def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_diagno
         check("killed_mirror_is_replaced", is_replaced, replica_reason),
         check("new_mirror_is_unsynchronised", new and new.isdisjoint(in_sync), mirror_reason),
     )
-    verify(kill.history, *build_safety_checkers(rmq_diagnose))
+    rmq_observe.verify_safety(kill.history)
     require(not kill.may_be_replaced_late, "the new mirror was too close to its limit for a shared kill; run S10 alone")
 
 
@@ -385,7 +383,7 @@ def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replica
     requires=["mirroring_policy", "quorum"],
     observes=[unsettled.kill_leader_with_unsettled_messages],
 )
-def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq_budget, rmq_diagnose):
+def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe):
     """A policy with ``ha-mode: all`` and the pattern ``^ha-`` matches ``ha-payments``, but misses ``payments.ha``.
     Their node gets SIGKILL. The missed queue must have no mirror, and be reported as down or inaccessible."""
     kill = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
@@ -406,7 +404,7 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq
     reason = f"{MISNAMED} must be unmirrored, and unavailable while {kill.victim} is down; policy: {policy or 'none'}; "
     reason += f"replicas: {format_names(nodes)}; response: {response}"
     judge(check("a_policy_that_matches_nothing_mirrors_nothing", is_unmirrored and is_unavailable, reason))
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario(
@@ -418,7 +416,7 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq
     requires=["quorum"],
     observes=[unsettled.kill_leader_with_unsettled_messages],
 )
-def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, rmq_budget, rmq_diagnose):
+def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe):
     """Half of one replicated queue is acknowledged and another is purged, and then their leader's node gets SIGKILL.
     The new leaders must deliver only the other half, and the messages that are published after the purge."""
     kill = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
@@ -439,7 +437,7 @@ def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, 
             settled_reason,
         ),
     )
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario(

@@ -16,9 +16,14 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.base.waiting import poll_until, seconds
+from pytest_rmqha.probes.events import find_last_injection
+from pytest_rmqha.probes.vip.vip_moves import takeover_time
 from pytest_rmqha.scenarios.lookups import list_events
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.workload.history import PROBER, Connect, History
+
+Transitions = dict[str, dict[str, tuple[str, ...]]]  # balancer -> server -> its successive states
 
 NOTIFY_LOG = "/var/log/keepalived/notify.log"
 # 2024-05-01T12:00:00.123Z INSTANCE VI_1 MASTER 100
@@ -216,3 +221,40 @@ def find_out_of_order(lines: Sequence[LoggedSession], since: float) -> tuple[str
             )
         latest_end = max(latest_end, line.ended)
     return tuple(problems)
+
+
+@dataclass(frozen=True)
+class BalancerLogs:
+    """What the balancers logged, and what happened according to the timeline. Dictionaries are keyed by balancer."""
+
+    old_holder_notices: tuple[Notice, ...]
+    new_holder_notices: tuple[Notice, ...]
+    taken_at: float  # when the new holder was first seen with the VIP, in monotonic seconds
+    transitions_seen: Transitions
+    transitions_logged: Transitions
+    sessions: dict[str, SessionLogCheck]
+
+
+def read_logs(
+    stage: Stage, history: History, holder: Balancer, successor: Balancer, undisturbed_until: float
+) -> BalancerLogs:
+    """Read the balancers' logs. HAProxy was killed on ``holder`` after the time ``undisturbed_until``."""
+    address = f"{stage.vip.address}:{stage.services.front.port}"
+    injection = find_last_injection(stage.events)
+    killed_at = injection.ended
+    events_before = tuple(event for event in stage.events if event.at < undisturbed_until)
+
+    # The holder cannot log sessions that were open when it was killed. The successor serves those that began later.
+    holder_sessions = sessions_ended_before(history, address, undisturbed_until)
+    successor_sessions = [session for session in sessions_through(history, address) if session.at > killed_at]
+    return BalancerLogs(
+        old_holder_notices=read_notices(holder, stage.started),
+        new_holder_notices=read_notices(successor, stage.started),
+        taken_at=takeover_time(stage, successor, injection.at),
+        transitions_seen={str(balancer): observed_transitions(balancer, events_before) for balancer in stage.balancers},
+        transitions_logged={str(balancer): logged_transitions(balancer, stage.started) for balancer in stage.balancers},
+        sessions={
+            str(holder): check_session_log(holder, holder_sessions, stage.started),
+            str(successor): check_session_log(successor, successor_sessions, stage.started),
+        },
+    )

@@ -1,11 +1,10 @@
-"""Steps and checks that the scenarios of node failure and mirroring share."""
+"""Checks the new leaders of queues, and waits for their replicas, after a broker has failed."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
-from pytest_rmqha.base.waiting import Budget, await_match, seconds
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.model.findings.verdict import Verdict
@@ -16,34 +15,14 @@ from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.scenarios.checks import check
 from pytest_rmqha.stack.cluster import Cluster, Node
 
-FAILOVER_WITHIN = seconds(15)
 ACTIONS = {QueueOutcome.ELECTED: "elected", QueueOutcome.PROMOTED: "promoted"}
 
 
-@dataclass(frozen=True)
-class Failover:
-    """The node names of the old and new leaders of the standard workload's queues."""
+def check_leader_was_in_sync(leader: Node, in_sync: frozenset[str], series: Series, *, ends: str = "crash") -> Verdict:
+    """Check that the new leader of a queue from ``Stage.replicated`` is among the nodes that were ``in_sync``.
 
-    victim: str
-    mirrors_in_sync_before: frozenset[str]
-    mirror_promoted: str
-    quorum_leader_elected: str
-
-
-def await_failover(
-    cluster: Cluster, victim: Node, in_sync_before: frozenset[str], within: Budget = FAILOVER_WITHIN
-) -> Failover:
-    """Wait until other nodes lead ``ha.load`` and ``quorum.load``."""
-    return Failover(
-        victim=victim.name,
-        mirrors_in_sync_before=in_sync_before - {victim.name},
-        mirror_promoted=cluster.await_leader("ha.load", other_than=victim, within=within).name,
-        quorum_leader_elected=cluster.await_leader("quorum.load", other_than=victim, within=within).name,
-    )
-
-
-def check_new_leaders(failover: Failover, series: Series, *, ends: str = "crash") -> tuple[Verdict, Verdict]:
-    """Check the new leaders of the replicated queue (mirrored, if the series has mirrors) and of the quorum queue."""
+    ``ends`` says how the old leader has ended: by a "crash" or by a "shutdown".
+    """
     if series.has_mirrors:
         name = "a_mirror_in_sync_is_promoted"
         expected = expect_promotion(series, "classic", MIRRORED, ends=ends)
@@ -52,17 +31,17 @@ def check_new_leaders(failover: Failover, series: Series, *, ends: str = "crash"
         expected = expect_promotion(series, "quorum", {}, ends=ends)
 
     action = ACTIONS[QueueOutcome(expected.outcome)]
-    in_sync = failover.mirrors_in_sync_before
-    replicated_reason = (
-        f"{failover.mirror_promoted} was {action} ({expected.reason}); "
+    reason = (
+        f"{leader.name} was {action} ({expected.reason}); "
         f"required: one of {format_names(in_sync)}, which were synchronised"
     )
-    quorum_leader = failover.quorum_leader_elected
-    quorum_reason = f"the quorum queue is led by {quorum_leader}; required: a node other than {failover.victim}"
-    return (
-        check(name, failover.mirror_promoted in in_sync, replicated_reason),
-        check("another_leader_is_elected", quorum_leader != failover.victim, quorum_reason),
-    )
+    return check(name, leader.name in in_sync, reason)
+
+
+def check_leader_has_changed(leader: Node, victim: Node) -> Verdict:
+    """Check that a quorum queue is no longer led by the node that has failed."""
+    reason = f"the quorum queue is led by {leader.name}; required: a node other than {victim.name}"
+    return check("another_leader_is_elected", leader.name != victim.name, reason)
 
 
 def await_replicas(

@@ -8,6 +8,7 @@ import math
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.checkers.availability.vip import find_slow_balancer, interruptions, stretches
+from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note
 from pytest_rmqha.probes.vip.vip_members import find_instances
 from pytest_rmqha.scenarios.lookups import find_event, list_events
 from pytest_rmqha.scenarios.stage import Stage
@@ -22,6 +23,12 @@ def has_preempted(stage: Stage, old: Balancer) -> bool:
     instance = find_instances(stage, stage.vip).get(old)
     may_preempt = instance is not None and not instance.never_preempts
     return may_preempt and takeover_time(stage, old, _find_heal_time(stage)) < math.inf
+
+
+def list_risks_of_taking_vip_back(stage: Stage, old: Balancer) -> list[Note]:
+    """Return a known risk if the balancer has preempted."""
+    text = "a balancer that returns takes the VIP back, which interrupts clients a second time (G8 fails on a copy)"
+    return [Note(KNOWN_RISK, text, (str(old),))] if has_preempted(stage, old) else []
 
 
 def omit_fail_back(stage: Stage, history: History, old: Balancer) -> History:
@@ -64,13 +71,14 @@ class VipFailover:
     window: tuple[float, float]  # the start and end of the scenario
     moves: int  # of the VIP, without an expected preemption
     took: float  # seconds from the fault until another balancer held the VIP
-    old_holder: str
+    old_holder: Balancer
     slow_host: str  # the balancer that contributed more to that time
     successors: tuple[str, ...] = ()  # the standbys that took the VIP before the fault was healed
     has_old_holder_returned: bool = False  # it took the VIP back, other than by an expected preemption
 
 
 def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
+    """Return how often and how fast the VIP has moved since the fault of its holder."""
     window = (stage.started, clock.now())
     events = tuple(stage.timeline.events)
     moves = stage.count_vip_moves()
@@ -89,7 +97,7 @@ def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
         window=window,
         moves=moves,
         took=takeover_time(stage, new_holder, injected_at) - injected_at,
-        old_holder=old_holder.service,
+        old_holder=old_holder,
         slow_host=find_slow_balancer(stage.events, stage.vip.address, old_holder.service, new_holder.service),
         successors=tuple(map(str, successors)),
         has_old_holder_returned=takeover_time(stage, old_holder, injected_at) < expected_back_at,

@@ -96,7 +96,7 @@ def fail_to_pause(stack):
 
 
 def keep_clients(stack, *, stayed_up):
-    suite = importlib.import_module("suites.balancers.test_failover")
+    suite = importlib.import_module("suites.balancers.test_health_checks")
     return suite.check_clients_move("mq1", {"client"}, ["lb1"], stack.diagnose, stayed_up=stayed_up)
 
 
@@ -211,7 +211,7 @@ def test_too_few_brokers_fail_at_the_line_that_the_plan_names(tmp_path):
 
 @pytest.mark.parametrize(("stream", "is_explained"), [("client", True), ("another", False)])
 def test_loss_of_a_client_on_a_frozen_broker_blames_the_lines_that_kept_it_there(stacks, stream, is_explained):
-    suite = importlib.import_module("suites.balancers.test_failover")
+    suite = importlib.import_module("suites.balancers.test_health_checks")
     clients_move = keep_clients(stacks["legacy-pair"], stayed_up=True)
     policy = Location("definitions.json", 7)
     loss = Verdict(Outcome.BROKEN, "loss", "lost", locations=(policy,), lost_streams=frozenset({(stream, "ha.load")}))

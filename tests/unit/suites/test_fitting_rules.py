@@ -19,6 +19,7 @@ from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.queues.plan import Target
 from pytest_rmqha.model.queues.routing import Route
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.probes.vip.failover_checks import check_vip_moved_once
 from pytest_rmqha.rules.catalogue import RULES, RULES_BY_ID
 from pytest_rmqha.rules.engine.examples import VIP, on_both_balancers
 from pytest_rmqha.rules.engine.stack_context import StackContext
@@ -96,13 +97,12 @@ def test_second_move_of_the_vip_is_blamed_on_who_made_it(monkeypatch, taken_at, 
     monkeypatch.setattr(moves, "_find_heal_time", lambda _: 10.0)
     monkeypatch.setattr(moves, "find_slow_balancer", lambda *_: "lb1")
     balancers = [SimpleNamespace(service=name) for name in taken_at]
-    stage = Mock(balancers=balancers, timeline=Mock(events=()), vip=Mock(address=VIP))
+    stage = Mock(balancers=balancers, timeline=Mock(events=()), vip=Mock(address=VIP), diagnose=blame_every_rule)
+    stage.chaos.confirmed = [Mock(rules_out=())]
     stage.count_vip_moves.return_value = 3 if has_preempted else 2
 
     failover = moves.measure_failover(stage, balancers[0])
-    verdict = importlib.import_module("suites.balancers.test_failover").check_vip_moves_once(
-        failover, None, blame_every_rule
-    )
+    verdict = check_vip_moved_once(stage, failover)
 
     assert name_causes(verdict) & {"keepalived.equal-standbys", "keepalived.preemption"} == {cause}
 

@@ -201,7 +201,7 @@ def test_search_for_a_mirror_is_longer_in_a_larger_cluster(
 def test_consumer_queue_has_the_default_three_quorum_members(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
-    experiments, waited = suite("suites.node_failure.unacknowledged_messages"), []
+    experiments, waited = suite("pytest_rmqha.probes.queues.single_active_consumer"), []
     monkeypatch.setattr(Cluster, "await_synced", lambda _self, queue, copies: waited.append((queue, copies)))
     monkeypatch.setattr("pytest_rmqha.probes.waits.await_match", lambda *_, **__: 20)
     world = World(size=size)

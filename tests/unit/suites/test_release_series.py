@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,45 +11,36 @@ from pytest_rmqha.backends.clients.queue_depth import QueueTimeout
 from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord, Strike
 from pytest_rmqha.client.amqp.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.probes.clients import default_publisher
+from pytest_rmqha.probes.queues import unreplicated_queues
+from pytest_rmqha.probes.queues.failover import check_leader_was_in_sync
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
+from tests.support.doubles.fakes import World
 from tests.support.stages import make_stage, stub
 
 REFUSED = "(404, \"NOT_FOUND - home node 'rabbit@rmq2' of durable queue 'plain' is down or inaccessible\")"
 
 
-@pytest.fixture
-def suite() -> Any:
-    return importlib.import_module
-
-
-def survivors(leads: str) -> Any:
-    return SimpleNamespace(
-        victim="rabbit@rmq1",
-        mirror_promoted=leads,
-        mirrors_in_sync_before=frozenset({"rabbit@rmq2"}),
-        quorum_leader_elected="rabbit@rmq2",
-    )
+def check_new_leader(index: int, version: str) -> Verdict:
+    """Check the node with this index as the new leader, where only the second was synchronised."""
+    nodes = World().nodes
+    return check_leader_was_in_sync(nodes[index], frozenset({nodes[1].name}), Series(version))
 
 
 @pytest.mark.parametrize(("version", "wording"), [("3.10", "was promoted"), ("4.3", "was elected")])
-def test_verdict_says_how_the_series_keeps_the_promise(suite: Any, version: str, wording: str) -> None:
-    took_over, elected = suite("pytest_rmqha.probes.queues.failover").check_new_leaders(
-        survivors("rabbit@rmq2"), Series(version)
-    )
+def test_verdict_says_how_the_series_keeps_the_promise(version: str, wording: str) -> None:
+    verdict = check_new_leader(1, version)
 
-    assert (took_over.outcome, elected.outcome) == (Outcome.HELD, Outcome.HELD)
-    assert wording in took_over.reason
+    assert verdict.outcome is Outcome.HELD
+    assert wording in verdict.reason
 
 
 @pytest.mark.parametrize("version", ["3.10", "4.3"])
-def test_expected_behaviour_does_not_excuse_a_failure(suite: Any, version: str) -> None:
-    took_over, _ = suite("pytest_rmqha.probes.queues.failover").check_new_leaders(
-        survivors("rabbit@rmq3"), Series(version)
-    )
-    assert took_over.outcome is Outcome.BROKEN
+def test_expected_behaviour_does_not_excuse_a_failure(version: str) -> None:
+    assert check_new_leader(2, version).outcome is Outcome.BROKEN
 
 
 @pytest.mark.parametrize(
@@ -68,12 +57,11 @@ def test_expected_behaviour_does_not_excuse_a_failure(suite: Any, version: str) 
     ],
 )
 def test_unavailable_queue_needs_a_named_refusal_or_an_allowed_timeout(
-    suite: Any, answer: str | Exception, may_be_silent: bool, out_of_reach: bool
+    answer: str | Exception, may_be_silent: bool, out_of_reach: bool
 ) -> None:
-    probe = suite("pytest_rmqha.probes.queues.unreplicated_queues")
-    response = probe.describe_failure(answer) if isinstance(answer, Exception) else answer
+    response = unreplicated_queues.describe_failure(answer) if isinstance(answer, Exception) else answer
 
-    assert probe.is_out_of_reach(response, may_be_silent=may_be_silent) is out_of_reach
+    assert unreplicated_queues.is_out_of_reach(response, may_be_silent=may_be_silent) is out_of_reach
 
 
 @pytest.mark.parametrize(
@@ -84,8 +72,7 @@ def test_partition_strategy_is_parsed_from_erlang_output(output: str, strategy: 
     assert read_partition_strategy(lambda _: output) == strategy
 
 
-def test_default_publishers_outage_is_measured_separately_from_the_fault(suite: Any) -> None:
-    experiment = suite("pytest_rmqha.probes.clients.default_publisher")
+def test_default_publishers_outage_is_measured_separately_from_the_fault() -> None:
     history = History(
         streams=(),
         gaps=(
@@ -101,7 +88,7 @@ def test_default_publishers_outage_is_measured_separately_from_the_fault(suite: 
         record = OrdinaryRecord(history=history, heartbeat=20, strikes=(kill,))
         stage = make_stage()
         stub(stage, "collect_ordinary_clients", return_value=record)
-        return experiment.summarise(stage)
+        return default_publisher.summarise(stage)
 
     summary = summarise(hits_leader=True)
 

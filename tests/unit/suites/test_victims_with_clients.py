@@ -22,7 +22,7 @@ def stage():
     """Provide a stage whose clients all reach the first broker."""
     stage = make_stage()
     stub(stage, "find_serving_brokers", return_value=stage.cluster.nodes[:1])
-    stub(stage, "workload", return_value=MagicMock(spec=Workload))
+    stub(stage, "workload", return_value=MagicMock(spec=Workload, queues=("ha.load", "quorum.load")))
     stub(stage, "quorum")
     stub(stage, "mirrored")
     stub(stage.chaos, "inject", side_effect=stop_at)

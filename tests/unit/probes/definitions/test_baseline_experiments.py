@@ -10,10 +10,10 @@ import pytest
 
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.probes.balancers.spread import parse_slowstart
 from pytest_rmqha.probes.definitions.declared_resources import expected_entries, find_missing
 from pytest_rmqha.probes.ports import open_endpoints
 from pytest_rmqha.scenarios.user_queues.declared_queues import with_policies
-from suites.balancers.monitoring import slowstart
 from tests.support.doubles.fakes import World
 from tests.support.inputs.definitions import bind, export, policy, queue
 
@@ -46,7 +46,7 @@ def test_queue_is_read_once_the_broker_reports_its_policies() -> None:
     ],
 )
 def test_distribution_is_measured_once_a_server_has_its_full_weight(text: str, seconds: float) -> None:
-    assert slowstart(["frontend amqp", text]) == seconds
+    assert parse_slowstart(["frontend amqp", text]) == seconds
 
 
 def test_missing_declared_resources_are_named() -> None:

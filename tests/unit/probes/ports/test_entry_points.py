@@ -18,11 +18,11 @@ from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.topology import ServiceEndpoint, Services
+from pytest_rmqha.probes.balancers.marked_down import await_marked_down
 from pytest_rmqha.probes.ports.open_endpoints import STATS_PATHS, ProbeAnswer, probe_endpoints, summarise_access
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.testing import check_vip_stays
 from suites.general.test_proxy_failover import kill_proxy_and_check
-from suites.node_failure.leader_killed import await_marked_down
 from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage, stub

@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.errors import GapInCopy, InvariantNotUpheld
 from pytest_rmqha.model.client_protocols import ClientProtocol
+from pytest_rmqha.probes.balancers import marked_down
 from pytest_rmqha.probes.ports import entry_survey, open_endpoints
 from pytest_rmqha.probes.ports.advertised_addresses import AdvertisedAddresses
 from pytest_rmqha.probes.ports.amqp_ports import AmqpPort
@@ -23,7 +24,6 @@ from pytest_rmqha.testing import seconds, skip_diagnosis
 from suites.balancers import test_monitoring
 from suites.general import entry_ports, test_entry_ports, test_healthy_stack
 from suites.membership import test_members_and_metadata
-from suites.node_failure import leader_killed
 from suites.restart.whole_cluster import ClusterName
 from tests.support.inputs.balancer_copies import load_servers
 from tests.support.inputs.balancer_pair import HAPROXY
@@ -106,7 +106,7 @@ def test_no_login_is_tried_through_a_backend_with_a_gap(tmp_path):
     monitoring = SimpleNamespace(snapshots={onlookers.DEAD: SimpleNamespace(login=login)})
 
     with pytest.raises(GapInCopy, match="does not set LOGIN"):
-        onlookers.test_management_api_accepts_logins_across_failovers(None, lambda _: monitoring, None, None)
+        onlookers.test_management_api_accepts_logins_across_failovers(None, lambda _: monitoring)
     ask.assert_not_called()
 
 
@@ -166,8 +166,8 @@ def test_further_amqp_port_with_a_gap_is_undecided(tmp_path, monkeypatch):
 
 def test_ignored_server_may_go_down_with_the_victim(monkeypatch):
     balancer = make_stage().balancers[0]
-    monkeypatch.setattr(leader_killed, "list_down_events", lambda _: [SimpleNamespace(subject=f"{balancer}/api/mq1")])
+    monkeypatch.setattr(marked_down, "list_down_events", lambda _: [SimpleNamespace(subject=f"{balancer}/api/mq1")])
     ignoring = replace(balancer, elsewhere=frozenset({"api/mq1"}))
 
-    assert leader_killed.only_victim_was_down(make_stage(balancers=[ignoring]), {})
-    assert not leader_killed.only_victim_was_down(make_stage(balancers=[balancer]), {})
+    assert marked_down.only_victim_was_down(make_stage(balancers=[ignoring]), {})
+    assert not marked_down.only_victim_was_down(make_stage(balancers=[balancer]), {})

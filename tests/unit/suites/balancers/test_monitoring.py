@@ -2,44 +2,29 @@
 
 from __future__ import annotations
 
-import functools
-import importlib
 import math
 import socketserver
 import threading
 from collections.abc import Callable, Iterator
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from pytest_rmqha.base import waiting
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.topology import ServiceEndpoint
+from pytest_rmqha.probes.balancers import balancer_logs, snapshots
+from pytest_rmqha.probes.ports import logins
+from suites.balancers import test_monitoring as monitoring_tests
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.stages import make_stage, stub
 
 
 @pytest.fixture
-def fake_clock() -> FakeClock:
-    return FakeClock()
-
-
-@pytest.fixture
-def suite(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Callable[[str], Any]:
-    """A module of the suites whose waits pass on ``fake_clock``."""
-
-    def imported(name: str) -> Any:
-        module = importlib.import_module(name)
-        if ".test_" not in name:
-            patched = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
-            monkeypatch.setattr(module, "await_match", patched, raising=False)
-            monkeypatch.setattr(waiting, "await_match", patched)
-            monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now), raising=False)
-        return module
-
-    return imported
+def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+    clock = FakeClock()
+    clock.install(monkeypatch)
+    return clock
 
 
 def stage_where(fake_clock: FakeClock, answers: Callable[[int], str]) -> Any:
@@ -79,9 +64,8 @@ def the_dead_one_is_marked_down_in_time(number: int) -> str:
     [(served, 1.0), (the_dead_one_is_marked_down_in_time, 6.5), (one_of_three_is_dead, math.inf), (refused, math.inf)],
 )
 def test_single_login_among_failures_is_not_a_recovery(
-    suite: Any, fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
+    fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
 ) -> None:
-    logins = suite("pytest_rmqha.probes.ports.logins")
     monkeypatch.setattr(logins, "is_management_page", lambda *_: True)
 
     login = logins.probe_login(stage_where(fake_clock, answers), since=fake_clock.at)
@@ -92,10 +76,7 @@ def test_single_login_among_failures_is_not_a_recovery(
     assert login.worked or "no answer" in login.why
 
 
-def test_unserved_page_is_recorded_and_not_raised(
-    suite: Any, fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    logins = suite("pytest_rmqha.probes.ports.logins")
+def test_unserved_page_is_recorded_and_not_raised(fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch) -> None:
 
     def refuse(*_: Any) -> bool:
         raise OSError("refused")
@@ -138,25 +119,22 @@ def serving() -> Iterator[Callable[[bytes], int]]:
         (b"HTTP/1.0 503 Service Unavailable\r\n\r\nRabbitMQ", False),
     ],
 )
-def test_served_page_must_be_the_management_ui(suite: Any, serving: Any, answer: bytes, is_it: bool) -> None:
-    assert (
-        suite("pytest_rmqha.probes.ports.logins").is_management_page("127.0.0.1", ServiceEndpoint(serving(answer)))
-        is is_it
-    )
+def test_served_page_must_be_the_management_ui(serving: Any, answer: bytes, is_it: bool) -> None:
+    assert logins.is_management_page("127.0.0.1", ServiceEndpoint(serving(answer))) is is_it
 
 
 # V19 judges logins
 
 
-def outcomes(suite: Any, **logins: Any) -> list[bool]:
-    judged = suite("suites.balancers.test_monitoring").check_management(logins, frozenset({"prod"}), None)
+def outcomes(**by_phase: Any) -> list[bool]:
+    judged = monitoring_tests.check_management(by_phase, frozenset({"prod"}), None)
     return [verdict.outcome is Outcome.HELD for verdict in judged]
 
 
-def test_consecutive_logins_in_every_phase_pass(suite: Any) -> None:
-    login = suite("pytest_rmqha.probes.ports.logins").Login(0.3, frozenset({"prod"}), True)
+def test_consecutive_logins_in_every_phase_pass() -> None:
+    login = logins.Login(0.3, frozenset({"prod"}), True)
 
-    assert outcomes(suite, before=login, dead=login) == [True, True, True]
+    assert outcomes(before=login, dead=login) == [True, True, True]
 
 
 @pytest.mark.parametrize(
@@ -167,17 +145,17 @@ def test_consecutive_logins_in_every_phase_pass(suite: Any) -> None:
         ({"names": frozenset({"elsewhere", "prod"})}, [True, True, False]),
     ],
 )
-def test_each_missing_observation_fails(suite: Any, changes: dict[str, Any], held: list[bool]) -> None:
-    login = suite("pytest_rmqha.probes.ports.logins").Login
+def test_each_missing_observation_fails(changes: dict[str, Any], held: list[bool]) -> None:
+    login = logins.Login
     prod = frozenset({"prod"})
     wrong = login(**{"after": 0.3, "names": prod, "page": True, **changes})
 
-    assert outcomes(suite, before=login(0.3, prod, True), dead=wrong) == held
+    assert outcomes(before=login(0.3, prod, True), dead=wrong) == held
 
 
-def test_missing_and_misordered_sessions_are_separate_failures(suite: Any) -> None:
-    logged = suite("pytest_rmqha.probes.balancers.balancer_logs").SessionLogCheck
-    judged = suite("suites.balancers.test_monitoring").check_session_log
+def test_missing_and_misordered_sessions_are_separate_failures() -> None:
+    logged = balancer_logs.SessionLogCheck
+    judged = monitoring_tests.check_session_log
 
     def held(**sessions: Any) -> list[bool]:
         return [verdict.outcome is Outcome.HELD for verdict in judged(sessions)]
@@ -190,23 +168,21 @@ def test_missing_and_misordered_sessions_are_separate_failures(suite: Any) -> No
 # pages and the broker that died
 
 
-def test_late_page_is_recorded_and_not_raised(
-    suite: Any, fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    views, world = suite("suites.balancers.monitoring"), World()
-    monkeypatch.setattr(views, "_serves", lambda node: node.service != "rmq2")
+def test_late_page_is_recorded_and_not_raised(fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch) -> None:
+    world = World()
+    monkeypatch.setattr(snapshots, "_serves", lambda node: node.service != "rmq2")
     began = fake_clock.at
 
-    monkeypatch.setattr(views, "await_reaction", lambda *_: True)
-    pages, serving = views._await_pages(make_stage(world), world.balancers)
+    monkeypatch.setattr(snapshots, "await_reaction", lambda *_: True)
+    pages, serving = snapshots._await_pages(make_stage(world), world.balancers)
 
     assert serving == {"rmq1": True, "rmq2": False, "rmq3": True}
     assert pages["lb1"]["rmq2"] == {"UP"}
     assert fake_clock.at - began == pytest.approx(15.0)
 
 
-def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> None:
-    views, world = suite("pytest_rmqha.probes.balancers.balancer_logs"), World()
+def test_a_configuration_without_a_notify_script_has_no_notices() -> None:
+    world = World()
     commands: list[tuple[str, ...]] = []
 
     def respond(_: str, command: tuple[str, ...]) -> Answer:
@@ -215,5 +191,5 @@ def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> N
 
     world.containers.says = respond
 
-    assert views.read_notices(world.balancers[0], 0.0) == ()
+    assert balancer_logs.read_notices(world.balancers[0], 0.0) == ()
     assert commands == [("test", "-e", "/var/log/keepalived/notify.log")]

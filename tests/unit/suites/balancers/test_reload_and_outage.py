@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 from unittest.mock import MagicMock, Mock
 
 import pytest
@@ -11,8 +10,11 @@ from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.vip import haproxy_reloaded, list_haproxy_workers
 from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.probes.balancers.reloads import Sessions, choose_watch, follow_sessions
 from pytest_rmqha.workload.history import PROBER, Connect
 from pytest_rmqha.workload.workload import Workload
+from suites.balancers import test_reload_and_outage as reload_tests
+from suites.balancers.reload import Reload
 from tests.support.doubles.fakes import format_process
 from tests.support.stages import make_stage, stub
 
@@ -20,21 +22,11 @@ HARD_STOP = Location("haproxy.cfg", 5, "hard-stop-after 1h", why="sessions are c
 PROBES = (Connect(PROBER, 1, 0.1, True), Connect(PROBER, 11, 0.1, True))
 
 
-@pytest.fixture
-def suite():
-    return importlib.import_module("suites.balancers.test_reload_and_outage")
-
-
-@pytest.fixture
-def experiment(suite):
-    return importlib.import_module("suites.balancers.reload")
-
-
-def build_reload(experiment, *, ended=(), cutting_lines=()):
-    return experiment.Reload(
+def build_reload(*, ended=(), cutting_lines=()):
+    return Reload(
         history=Mock(),
         watched=5,
-        sessions=experiment.Sessions(established=frozenset({"idle"}), ended=frozenset(ended)),
+        sessions=Sessions(established=frozenset({"idle"}), ended=frozenset(ended)),
         holders=("lb1", "lb1"),
         vip_moves=0,
         cutting_lines=cutting_lines,
@@ -42,42 +34,42 @@ def build_reload(experiment, *, ended=(), cutting_lines=()):
 
 
 @pytest.mark.parametrize(("times", "ended"), [((1,), set()), ((1, 12), {"idle"}), ((1, 16), set())])
-def test_session_has_ended_if_its_client_connects_while_the_reload_is_watched(experiment, times, ended):
+def test_session_has_ended_if_its_client_connects_while_the_reload_is_watched(times, ended):
     connects = (*PROBES, *(Connect("idle", at, 0.1, True) for at in times))
 
-    assert experiment.follow_sessions(connects, reloaded_at=10, watched_until=15).ended == ended
+    assert follow_sessions(connects, reloaded_at=10, watched_until=15).ended == ended
 
 
-def test_a_reload_without_sessions_is_undecided(experiment):
+def test_a_reload_without_sessions_is_undecided():
     with pytest.raises(NoVerdict, match="no client was connected"):
-        experiment.follow_sessions(PROBES, reloaded_at=10, watched_until=15)
+        follow_sessions(PROBES, reloaded_at=10, watched_until=15)
 
 
-def test_ended_session_fails_the_nightly_promise_at_the_line_that_cuts_it(suite, experiment):
+def test_ended_session_fails_the_nightly_promise_at_the_line_that_cuts_it():
     diagnosis = Diagnosis((HARD_STOP,))
 
-    kept = suite.check_sessions(build_reload(experiment), lambda _: diagnosis)
-    cut = suite.check_sessions(build_reload(experiment, ended=["idle"]), lambda _: diagnosis)
+    kept = reload_tests.check_sessions(build_reload(), lambda _: diagnosis)
+    cut = reload_tests.check_sessions(build_reload(ended=["idle"]), lambda _: diagnosis)
 
     assert kept.outcome is Outcome.HELD
     assert cut.outcome is Outcome.BROKEN
     assert cut.locations == (HARD_STOP,)
 
 
-def test_line_that_cuts_sessions_is_a_known_risk_even_if_no_cut_was_seen(experiment):
-    (risk,) = build_reload(experiment, cutting_lines=(HARD_STOP,)).list_risks()
+def test_line_that_cuts_sessions_is_a_known_risk_even_if_no_cut_was_seen():
+    (risk,) = build_reload(cutting_lines=(HARD_STOP,)).list_risks()
 
     assert (risk.kind, risk.names) == ("known_risk", ("hard-stop-after 1h (haproxy.cfg:5)",))
 
 
-def test_cut_without_such_a_line_is_a_known_risk_too(experiment):
-    assert build_reload(experiment).list_risks() == []
-    assert len(build_reload(experiment, ended=["idle"]).list_risks()) == 1
+def test_cut_without_such_a_line_is_a_known_risk_too():
+    assert build_reload().list_risks() == []
+    assert len(build_reload(ended=["idle"]).list_risks()) == 1
 
 
 @pytest.mark.parametrize(("hard_stops", "watched"), [([], 5), ([1], 5), ([5], 7), ([15], 17), ([3600], 5)])
-def test_watch_includes_a_hard_stop_that_comes_soon(experiment, hard_stops, watched):
-    assert experiment.choose_watch(hard_stops) == watched
+def test_watch_includes_a_hard_stop_that_comes_soon(hard_stops, watched):
+    assert choose_watch(hard_stops) == watched
 
 
 MASTER = format_process(7, "haproxy")
@@ -107,7 +99,7 @@ def test_a_reload_is_in_effect_only_with_a_new_process():
     assert fault.in_effect()
 
 
-def test_outage_that_did_not_affect_clients_is_undecided(suite, monkeypatch):
+def test_outage_that_did_not_affect_clients_is_undecided(monkeypatch):
     stage = make_stage()
     workload = MagicMock(spec=Workload)
     workload.shorten_heartbeats().count_confirms_within.return_value = 3
@@ -115,9 +107,9 @@ def test_outage_that_did_not_affect_clients_is_undecided(suite, monkeypatch):
     stub(stage, "quorum")
     stub(stage, "verify_safety")
     stub(stage.chaos, "inject")
-    monkeypatch.setattr(suite, "start_and_time_confirm", lambda *_: 1)
+    monkeypatch.setattr(reload_tests, "start_and_time_confirm", lambda *_: 1)
     for name in ("together", "await_healthy"):
-        monkeypatch.setattr(suite, name, Mock())
+        monkeypatch.setattr(reload_tests, name, Mock())
 
     with pytest.raises(NoVerdict, match="bypass the proxies"):
-        suite.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock())
+        reload_tests.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock())

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
-import importlib
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
@@ -12,14 +10,14 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.objectives import BALANCER_FAILOVER, BROKER_KILL, Objectives
 from pytest_rmqha.model.protocols import ArpCache
 from pytest_rmqha.model.topology import HostSpec, Topology
-from pytest_rmqha.stack import vip as vips
+from pytest_rmqha.probes.vip import stale_arp
 from pytest_rmqha.stack.member import CLIENT
+from suites.balancers import split_brain
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.rewritten import file
 from tests.support.stages import make_stage, stub
@@ -31,18 +29,16 @@ VIP = "198.18.2.100"
 HEALED = 130.0
 
 
-@pytest.fixture
-def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
-    module = importlib.import_module("suites.balancers.failover")
+@pytest.fixture(autouse=True)
+def _fake_time(monkeypatch: pytest.MonkeyPatch) -> None:
     fake_clock = FakeClock()
-    monkeypatch.setattr(clock, "now", lambda: HEALED + 60)  # the stage lists only past events
-    waits = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
-    monkeypatch.setattr(waiting, "await_match", waits)
-    monkeypatch.setattr(vips, "await_match", waits)
-    monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
-    monkeypatch.setattr(module, "gaps_under_load", lambda history, kind: history if kind == "publish" else ())
-    monkeypatch.setattr(module, "watch_for", lambda duration, _what: fake_clock.sleep(duration))
-    return module
+    fake_clock.at = HEALED + 60  # the stage lists only past events
+    fake_clock.install(monkeypatch)
+    monkeypatch.setattr(split_brain, "watch_for", lambda duration, _what: fake_clock.sleep(duration))
+    monkeypatch.setattr(
+        "pytest_rmqha.probes.vip.split_brain.gaps_under_load",
+        lambda history, kind: history if kind == "publish" else (),
+    )
 
 
 class Split:
@@ -104,26 +100,26 @@ class Split:
             raise InvariantNotUpheld("nobody is served")
 
 
-def run_split_brain(experiments: Any, split: Split) -> Any:
-    return experiments._run_split_brain(split.stage, make_fault=Mock())
+def run_split_brain(split: Split) -> Any:
+    return split_brain._run_split_brain(split.stage, make_fault=Mock())
 
 
-def test_a_recovery_is_measured_from_the_end_of_the_heal(experiments: Any) -> None:
-    observation = run_split_brain(experiments, Split(["lb1"], LINK))
+def test_a_recovery_is_measured_from_the_end_of_the_heal() -> None:
+    observation = run_split_brain(Split(["lb1"], LINK))
 
     assert (observation.before, observation.during, observation.after) == ("lb1", {"lb1", "lb2"}, {"lb1"})
     assert observation.neighbour_is_holder and observation.recoveries[0][0] == HEALED + 2
     assert observation.served_again_after == pytest.approx(49)  # a gap that begins behind the heal counts, too
 
 
-def test_clients_stuck_on_the_wrong_balancer_are_recorded_and_not_raised(experiments: Any) -> None:
-    observation = run_split_brain(experiments, Split(["lb1"], OTHER_LINK, served=False))
+def test_clients_stuck_on_the_wrong_balancer_are_recorded_and_not_raised() -> None:
+    observation = run_split_brain(Split(["lb1"], OTHER_LINK, served=False))
 
     assert not observation.neighbour_is_holder and observation.after == {"lb1"}
 
 
-def test_lasting_split_brain_is_recorded_and_not_raised(experiments: Any) -> None:
-    observation = run_split_brain(experiments, Split(["lb1", "lb2"], LINK))
+def test_lasting_split_brain_is_recorded_and_not_raised() -> None:
+    observation = run_split_brain(Split(["lb1", "lb2"], LINK))
 
     assert observation.after == {"lb1", "lb2"} and not observation.neighbour_is_holder
 
@@ -144,23 +140,23 @@ class PreferredStandby(Split):
         self.world.holders[:] = self.final_holders
 
 
-def run_repeatable_split(experiments: Any, split: Split) -> Any:
-    return experiments._run_split_brain(split.stage, make_fault=Mock(), repeats_if_vip_moves=True)
+def run_repeatable_split(split: Split) -> Any:
+    return split_brain._run_split_brain(split.stage, make_fault=Mock(), repeats_if_vip_moves=True)
 
 
-def test_a_stale_arp_cache_is_found_although_the_standby_has_the_higher_priority(experiments: Any) -> None:
+def test_a_stale_arp_cache_is_found_although_the_standby_has_the_higher_priority() -> None:
     split = PreferredStandby()
 
-    observation = run_repeatable_split(experiments, split)
+    observation = run_repeatable_split(split)
 
     assert split.splits == 2
     assert (observation.before, observation.after, observation.neighbour_is_holder) == ("lb2", {"lb2"}, False)
 
 
-def test_the_split_is_not_repeated_on_servers(experiments: Any) -> None:
+def test_the_split_is_not_repeated_on_servers() -> None:
     split = PreferredStandby(is_disposable=False)
 
-    run_repeatable_split(experiments, split)
+    run_repeatable_split(split)
 
     assert split.splits == 1
 
@@ -170,33 +166,31 @@ def test_the_split_is_not_repeated_on_servers(experiments: Any) -> None:
     [(["lb1"], LINK), (["lb2"], OTHER_LINK), (["lb1", "lb2"], LINK)],
     ids=["the holder keeps the VIP", "stale ARP cache", "lasting split"],
 )
-def test_a_split_that_decides_the_promise_is_not_repeated(experiments: Any, final_holders, cached) -> None:
+def test_a_split_that_decides_the_promise_is_not_repeated(final_holders, cached) -> None:
     split = Split(final_holders, cached)
     make_fault = Mock()
 
-    experiments._run_split_brain(split.stage, make_fault, repeats_if_vip_moves=True)
+    split_brain._run_split_brain(split.stage, make_fault, repeats_if_vip_moves=True)
 
     assert [str(call.args[0]) for call in make_fault.call_args_list] == ["lb1"]
 
 
-def test_the_recovery_from_the_first_of_two_splits_is_measured_too(
-    experiments: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_recovery_from_the_first_of_two_splits_is_measured_too(monkeypatch: pytest.MonkeyPatch) -> None:
     split = PreferredStandby()
     heals = iter(Event(at, "fault.healed", "split", "", {"took": 0.5}) for at in (10.0, 50.0))
-    monkeypatch.setattr(experiments, "find_last_event", lambda *_: next(heals))
-    monkeypatch.setattr(experiments, "clock", SimpleNamespace(now=iter((11.0, 30.0, 51.0, 60.0)).__next__))
+    monkeypatch.setattr(split_brain, "find_last_event", lambda *_: next(heals))
+    monkeypatch.setattr(split_brain, "clock", SimpleNamespace(now=iter((11.0, 30.0, 51.0, 60.0)).__next__))
     # The second gap lies within the second split, whose outage has a limit of its own.
     spans = ((9.0, 22.0), (32.0, 49.0), (50.0, 51.0))
     split.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
 
-    observation = run_repeatable_split(experiments, split)
+    observation = run_repeatable_split(split)
 
     assert observation.served_again_after == pytest.approx(12)
     assert observation.recoveries == ((10.5, 30.0), (50.5, 60.0))
 
 
-def test_arp_cache_is_read_before_its_entry_can_expire(experiments):
+def test_arp_cache_is_read_before_its_entry_can_expire():
     split = Split(["lb1"], OTHER_LINK)
 
     def expire_after_the_split(**_options):
@@ -205,14 +199,14 @@ def test_arp_cache_is_read_before_its_entry_can_expire(experiments):
 
     split.await_progress = expire_after_the_split
 
-    assert run_split_brain(experiments, split).neighbour_is_holder is False
+    assert run_split_brain(split).neighbour_is_holder is False
 
 
 @pytest.mark.parametrize("served", [True, False])
-def test_stale_entry_is_not_left_to_the_next_scenario(experiments, served):
+def test_stale_entry_is_not_left_to_the_next_scenario(served):
     split = Split(["lb1"], OTHER_LINK, served)
 
-    run_split_brain(experiments, split)
+    run_split_brain(split)
 
     assert split.stage.is_rebuild_requested is not served
 
@@ -228,11 +222,11 @@ def test_stale_entry_is_not_left_to_the_next_scenario(experiments, served):
     ],
     ids=["no refresh", "rare refresh", "awaited refresh", "it has expired", "another cause"],
 )
-def test_entry_is_removed_only_if_nothing_else_will_repair_it(experiments, refresh, cached, served, is_removed):
+def test_entry_is_removed_only_if_nothing_else_will_repair_it(refresh, cached, served, is_removed):
     split = Split(["lb1"], cached, served)
     split.configure(refresh)
 
-    observation = run_split_brain(experiments, split)
+    observation = run_split_brain(split)
 
     notes = [event.subject for event in split.world.timeline.events if event.data.get("ends_outage")]
     assert observation.was_entry_removed is is_removed
@@ -240,8 +234,7 @@ def test_entry_is_removed_only_if_nothing_else_will_repair_it(experiments, refre
     assert notes == (["split"] if is_removed else [])
 
 
-def test_entry_outlasts_every_limit_on_the_clients_wait(experiments):
-    stale_arp = importlib.import_module("pytest_rmqha.probes.vip.stale_arp")
+def test_entry_outlasts_every_limit_on_the_clients_wait():
     limits = [Objectives()(BROKER_KILL, metric) for metric in ("publishing", "delivery", "connecting")]
 
     assert stale_arp.OUTAGE_IS_CERTAIN_AFTER.stated > max(*limits, Objectives()(BALANCER_FAILOVER, "recovery"))
@@ -258,7 +251,7 @@ def test_entry_outlasts_every_limit_on_the_clients_wait(experiments):
     ],
     ids=["long refresh", "short refresh", "rare refresh", "the rival keeps the VIP", "servers"],
 )
-def test_split_ends_just_after_a_long_refresh(experiments, refresh, rival_priority, is_disposable, is_aimed):
+def test_split_ends_just_after_a_long_refresh(refresh, rival_priority, is_disposable, is_aimed):
     split = Split(["lb1"], OTHER_LINK, is_disposable=is_disposable)
     split.configure(refresh, rival_priority=rival_priority)
     answers = iter([OTHER_LINK, OTHER_LINK, LINK])
@@ -272,42 +265,41 @@ def test_split_ends_just_after_a_long_refresh(experiments, refresh, rival_priori
     split.world.containers.says = respond
     split.arp_cache.point.side_effect = lambda *_: states_when_pointed.append((split.cached, len(split.world.holders)))
 
-    run_split_brain(experiments, split)
+    run_split_brain(split)
 
     assert states_when_pointed == ([(LINK, 2)] if is_aimed else [])
 
 
 @pytest.mark.parametrize(("refresh", "splits"), [(300, 2), (30, 1), (0, 1)])
-def test_split_is_made_again_if_a_rare_refresh_may_have_repaired_the_entry(experiments, refresh, splits):
+def test_split_is_made_again_if_a_rare_refresh_may_have_repaired_the_entry(refresh, splits):
     split = Split(["lb1"], LINK)
     split.configure(refresh)
     make_fault = Mock()
 
-    experiments._run_split_brain(split.stage, make_fault, repeats_if_vip_moves=True)
+    split_brain._run_split_brain(split.stage, make_fault, repeats_if_vip_moves=True)
 
     assert make_fault.call_count == splits
 
 
 @pytest.mark.parametrize(("macs", "is_right"), [([LINK, VIRTUAL_LINK], True), ([LINK], False)])
-def test_entry_may_have_the_virtual_mac_address_of_the_holder(experiments, macs, is_right):
+def test_entry_may_have_the_virtual_mac_address_of_the_holder(macs, is_right):
     split = Split(["lb1"], VIRTUAL_LINK)
     split.macs = macs
 
-    assert run_split_brain(experiments, split).neighbour_is_holder is is_right
+    assert run_split_brain(split).neighbour_is_holder is is_right
 
 
-def test_entry_is_not_pointed_at_a_rival_that_shares_the_mac_address(experiments):
+def test_entry_is_not_pointed_at_a_rival_that_shares_the_mac_address():
     split = Split(["lb1"], VIRTUAL_LINK)
     split.configure(30, more="use_vmac")
 
-    run_split_brain(experiments, split)
+    run_split_brain(split)
 
     assert not split.arp_cache.point.called
 
 
 @pytest.mark.parametrize(("takeovers", "refresh", "is_reloaded"), [(2, 30, True), (1, 30, False), (2, 5, False)])
-def test_timers_of_earlier_takeovers_are_cancelled(experiments, monkeypatch, takeovers, refresh, is_reloaded):
-    stale_arp = importlib.import_module("pytest_rmqha.probes.vip.stale_arp")
+def test_timers_of_earlier_takeovers_are_cancelled(monkeypatch, takeovers, refresh, is_reloaded):
     split = Split(["lb1"], OTHER_LINK)
     split.configure(refresh)
     reload = Mock(within=1)
@@ -315,6 +307,6 @@ def test_timers_of_earlier_takeovers_are_cancelled(experiments, monkeypatch, tak
     monkeypatch.setattr(stale_arp, "watch_for", Mock())
     monkeypatch.setattr(stale_arp, "read_recent_log", lambda _holder: "(VI_1) Entering MASTER STATE\n" * takeovers)
 
-    run_split_brain(experiments, split)
+    run_split_brain(split)
 
     assert reload.inject.called is is_reloaded

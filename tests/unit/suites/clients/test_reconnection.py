@@ -2,41 +2,27 @@
 
 from __future__ import annotations
 
-import functools
-import importlib
 import math
-from typing import Any
 
 import pytest
 
-from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.probes.clients import subscriptions
+from pytest_rmqha.probes.clients.reconnects import await_first_events
+from suites.clients import reconnection
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage
 
 
-@pytest.fixture
-def fake_clock():
-    return FakeClock()
+@pytest.fixture(autouse=True)
+def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+    clock = FakeClock()
+    clock.install(monkeypatch)
+    return clock
 
 
-@pytest.fixture
-def suite(monkeypatch, fake_clock):
-    """Import a module of the suites, whose waits pass on ``fake_clock``."""
-
-    def load(name):
-        module = importlib.import_module(name)
-        monkeypatch.setattr(
-            waiting, "await_match", functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
-        )
-        monkeypatch.setattr(clock, "now", fake_clock.now)
-        return module
-
-    return load
-
-
-def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, fake_clock: FakeClock) -> None:
-    reconnection, world = suite("suites.clients.reconnection"), World()
+def test_wait_for_a_temporary_name_ends_with_its_monitor(fake_clock: FakeClock) -> None:
+    world = World()
     stage = make_stage(world)
     began = fake_clock.at
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
@@ -51,19 +37,18 @@ def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, fake_clock:
     assert reconnection._await_down(stage, world.nodes[1]) is True
 
 
-def test_client_that_does_not_reconnect_has_no_recovery_time(suite: Any) -> None:
-    reconnection = suite("suites.clients.reconnection")
+def test_client_that_does_not_reconnect_has_no_recovery_time() -> None:
     stage = make_stage()
     stage.timeline.add(EventKind.CLIENT, "a", "first_confirm", at=5.0)
 
-    times = reconnection._await_events(stage, "first_confirm", ("a", "b"), 1.0)
+    times = await_first_events(stage, "first_confirm", ("a", "b"), 1.0)
 
     assert times == {"a": 5.0, "b": math.inf}
 
 
 @pytest.mark.parametrize(("consumers", "expected"), [(3, 3), (4, 4)])
-def test_consumers_of_every_kind_are_counted(suite: Any, consumers: int, expected: int) -> None:
-    reconnection, world = suite("suites.clients.reconnection"), World()
+def test_consumers_of_every_kind_are_counted(consumers: int, expected: int) -> None:
+    world = World()
     world.has_queue(reconnection.QUEUE, consumers=consumers)
 
     assert reconnection._await_consumers(world.cluster, 3) == expected
@@ -74,9 +59,9 @@ def test_consumers_of_every_kind_are_counted(suite: Any, consumers: int, expecte
 
 @pytest.mark.parametrize(("goes_after", "count", "took"), [(12.0, 1, 16.0), (math.inf, 2, 26.0)])
 def test_stale_consumer_is_awaited_for_its_heartbeat_timeout(
-    suite: Any, fake_clock: FakeClock, goes_after: float, count: int, took: float
+    fake_clock: FakeClock, goes_after: float, count: int, took: float
 ) -> None:
-    left_behind, world = suite("suites.clients.reconnection"), World()
+    world = World()
     queue, began = world.has_queue("ha.load", consumers=2), fake_clock.at
     world.has_queue("quorum.load")
 
@@ -85,13 +70,13 @@ def test_stale_consumer_is_awaited_for_its_heartbeat_timeout(
 
     fake_clock.then = passes
 
-    subscriptions = left_behind.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1)
-    assert subscriptions == count
+    final_count = subscriptions.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1)
+    assert final_count == count
     assert fake_clock.at - began == pytest.approx(took, abs=0.6)
 
 
-def test_briefly_correct_count_does_not_end_the_wait_for_a_stale_consumer(suite: Any, fake_clock: FakeClock) -> None:
-    left_behind, world = suite("suites.clients.reconnection"), World()
+def test_briefly_correct_count_does_not_end_the_wait_for_a_stale_consumer(fake_clock: FakeClock) -> None:
+    world = World()
     queue, began = world.has_queue("ha.load", consumers=1), fake_clock.at
     world.has_queue("quorum.load")
 
@@ -100,5 +85,5 @@ def test_briefly_correct_count_does_not_end_the_wait_for_a_stale_consumer(suite:
 
     fake_clock.then = passes
 
-    assert left_behind.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1) == 1
+    assert subscriptions.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1) == 1
     assert fake_clock.at - began == pytest.approx(19, abs=0.6)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import math
 
 import pytest
@@ -10,12 +9,8 @@ import pytest
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.cluster import killed_at_once
 from pytest_rmqha.model.findings.verdict import Outcome
+from suites.node_failure.test_long_failures import check_minority, check_rejoin
 from tests.support.doubles.fakes import World
-
-
-@pytest.fixture
-def suite():
-    return importlib.import_module("suites.node_failure.test_long_failures")
 
 
 def minority(attempted, confirmed, is_paused=False):
@@ -26,13 +21,13 @@ def minority(attempted, confirmed, is_paused=False):
     ("observation", "outcome"),
     [(minority(300, 0), Outcome.HELD), (minority(0, 0, True), Outcome.HELD), (minority(300, 1), Outcome.BROKEN)],
 )
-def test_a_minority_must_confirm_nothing(suite, observation, outcome):
-    assert suite.check_minority(*observation).outcome is outcome
+def test_a_minority_must_confirm_nothing(observation, outcome):
+    assert check_minority(*observation).outcome is outcome
 
 
-def test_a_serving_survivor_without_load_is_undecided(suite):
+def test_a_serving_survivor_without_load_is_undecided():
     with pytest.raises(NoVerdict, match="offered 0 messages"):
-        suite.check_minority(*minority(0, 0))
+        check_minority(*minority(0, 0))
 
 
 def test_kill_of_several_brokers_stops_exactly_those_brokers():
@@ -49,8 +44,8 @@ def test_kill_of_several_brokers_stops_exactly_those_brokers():
 
 @pytest.mark.parametrize("was_restarted", [False, True])
 @pytest.mark.parametrize(("after", "outcome"), [(3, Outcome.HELD), (math.inf, Outcome.BROKEN)])
-def test_a_frozen_broker_must_rejoin_and_a_restart_is_reported(suite, was_restarted, after, outcome):
-    verdict = suite.check_rejoin("rmq3", after, 60, was_restarted)
+def test_a_frozen_broker_must_rejoin_and_a_restart_is_reported(was_restarted, after, outcome):
+    verdict = check_rejoin("rmq3", after, 60, was_restarted)
 
     assert verdict.outcome is outcome
     assert ("needs an operator" in verdict.reason) == was_restarted

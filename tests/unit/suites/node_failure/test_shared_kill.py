@@ -1,6 +1,5 @@
 """Sharing a kill gives the stack neither more nor less time to fail over."""
 
-import importlib
 from unittest.mock import MagicMock
 
 import pytest
@@ -8,28 +7,35 @@ import pytest
 from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
+from suites.node_failure import leader_killed
+from suites.replication import test_mirror_synchronisation as mirror_tests
 
 CONFIRMED_AT = 100.0
-SUMMARIES = ("omit_attempts_routed_to_victim", "find_misrouted", "_find_disconnected", "read_exports", "find_stream")
+STEPS = (
+    "_declare_queues",
+    "try_declarations",
+    "declare_everything",
+    "await_reconnected_after_kill",
+    "await_lasting_service",
+)
+SUMMARIES = (
+    "omit_attempts_routed_to_victim",
+    "find_misrouted",
+    "find_disconnected",
+    "read_exports",
+    "find_stream",
+    "default_publisher",
+)
+
+
+@pytest.fixture(autouse=True)
+def _omit_steps_that_need_a_cluster(monkeypatch):
+    for name in (*STEPS, *SUMMARIES):
+        monkeypatch.setattr(leader_killed, name, MagicMock())
 
 
 @pytest.fixture
-def leader_killed(monkeypatch):
-    """Return the experiment's module, without the steps that need a cluster."""
-    module = importlib.import_module("suites.node_failure.leader_killed")
-    steps = (
-        "_declare_queues",
-        "default_publisher",
-        "unreplicated_queues",
-        "declare_everything",
-    )
-    for name in (*steps, "_await_reconnected", "await_lasting_service", *SUMMARIES):
-        monkeypatch.setattr(module, name, MagicMock())
-    return module
-
-
-@pytest.fixture
-def observe(leader_killed, monkeypatch):
+def observe(monkeypatch):
     """Return a function that observes a kill, and returns the stage and the outage."""
 
     def run(*, hand_over, mirror_takes=0):
@@ -67,17 +73,15 @@ def test_mirror_is_in_doubt_only_if_the_hand_over_may_have_helped(observe, hand_
     assert outage.may_be_replaced_late is expected
 
 
-def test_mirror_in_doubt_leaves_its_scenario_undecided(leader_killed, monkeypatch):
-    suite = importlib.import_module("suites.replication.test_mirror_synchronisation")
-    for name in ("judge", "verify"):
-        monkeypatch.setattr(suite, name, MagicMock())
+def test_mirror_in_doubt_leaves_its_scenario_undecided(monkeypatch):
+    monkeypatch.setattr(mirror_tests, "judge", MagicMock())
     kill = MagicMock(may_be_replaced_late=True)
 
     with pytest.raises(NoVerdict, match="run S10 alone"):
-        suite.test_killed_mirror_is_replaced_under_ha_mode_exactly(lambda _experiment: kill, None)
+        mirror_tests.test_killed_mirror_is_replaced_under_ha_mode_exactly(MagicMock(return_value=kill))
 
 
-def test_fault_lasts_until_the_balancers_have_reacted(leader_killed, observe):
+def test_fault_lasts_until_the_balancers_have_reacted(observe):
     observe(hand_over=0)
 
     leader_killed.await_lasting_service.assert_called_once()

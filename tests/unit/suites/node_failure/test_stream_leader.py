@@ -1,12 +1,12 @@
 """N19 needs a consumer that has connected again since the kill, however soon."""
 
-import importlib
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
 
 from pytest_rmqha.testing import Event, EventKind, NoVerdict
+from suites.node_failure import test_streams as stream_tests
 
 KILLED_AT = 10.0
 CONFIRMED_AT = 10.4
@@ -14,18 +14,17 @@ CONFIRMED_AT = 10.4
 
 def run_scenario(monkeypatch, connected_at):
     """Run N19 on a stage whose consumer last connected at that time. Return the double of ``verify_service``."""
-    module = importlib.import_module("suites.node_failure.test_streams")
     for name in ("killed", "declare_streams", "consume_on"):
-        monkeypatch.setattr(module, name, MagicMock())
+        monkeypatch.setattr(stream_tests, name, MagicMock())
     stage = MagicMock()
     stage.events = [
         Event(KILLED_AT, EventKind.FAULT_INJECTED, "rmq3"),
         Event(CONFIRMED_AT, EventKind.FAULT_SEEN, "rmq3"),
     ]
-    connect = SimpleNamespace(ok=True, role=module.READER, at=connected_at)
+    connect = SimpleNamespace(ok=True, role=stream_tests.READER, at=connected_at)
     stage.workload().collect().connects = [connect]
 
-    module.test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(stage)
+    stream_tests.test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(stage)
     return stage.verify_service
 
 

@@ -1,6 +1,5 @@
 """S12 avoids RabbitMQ's stalled hand-over, and names it only if the present leader has logged that it drops itself."""
 
-import importlib
 from dataclasses import replace
 from datetime import UTC, datetime
 from types import SimpleNamespace
@@ -9,17 +8,13 @@ import pytest
 
 from pytest_rmqha.base.waiting import await_match, is_timeout, seconds
 from pytest_rmqha.errors import InvariantNotUpheld
+from suites.replication import test_mirror_synchronisation as mirror_tests
 from tests.support.doubles.fakes import World
 from tests.support.stages import make_stage
 
 
 @pytest.fixture
-def module():
-    return importlib.import_module("suites.replication.test_mirror_synchronisation")
-
-
-@pytest.fixture
-def fail_to_follow_policy(module, monkeypatch):
+def fail_to_follow_policy(monkeypatch):
     """Return a function that lets the wait for the queue "orders" time out, and returns the failure.
 
     The function takes a line of the leader's log.
@@ -28,7 +23,7 @@ def fail_to_follow_policy(module, monkeypatch):
     def time_out(*_arguments, limit):
         await_match(lambda: False, bool, what="the replicas", within=seconds(0.01), error=InvariantNotUpheld)
 
-    monkeypatch.setattr(module, "await_replicas", time_out)
+    monkeypatch.setattr(mirror_tests, "await_replicas", time_out)
 
     def run(line, leader_name="rabbit@rmq1", *, has_leader=True):
         world = World()
@@ -37,7 +32,7 @@ def fail_to_follow_policy(module, monkeypatch):
         stage = make_stage(world, nodes=[replace(world.nodes[0], called=leader_name)], vhost="shop")
 
         with pytest.raises(InvariantNotUpheld, match="the replicas") as raised:
-            module.await_policy(stage, "nodes without the leader", "orders", bool)
+            mirror_tests.await_policy(stage, "nodes without the leader", "orders", bool)
         return raised.value
 
     return run
@@ -83,9 +78,9 @@ def test_scenario_still_fails_if_the_leader_is_unknown(fail_to_follow_policy):
     assert fail_to_follow_policy(format_drop("rabbit@rmq1"), has_leader=False).known_defects == ()
 
 
-def test_change_that_removes_the_leader_adds_no_mirror(module):
+def test_change_that_removes_the_leader_adds_no_mirror():
     nodes = [SimpleNamespace(name=name) for name in ("leader", "second", "third")]
 
-    *_, before, after, _removal = module.list_policy_changes(nodes)
+    *_, before, after, _removal = mirror_tests.list_policy_changes(nodes)
 
     assert set(after.definition["ha_params"]) == set(before.definition["ha_params"]) - {"leader"}

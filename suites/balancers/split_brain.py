@@ -1,4 +1,4 @@
-"""Injects faults on the balancer that holds the VIP, which cause a failover or a split brain.
+"""Causes a split brain, in which two balancers hold the VIP, and heals it.
 
 With slow VRRP (``advert_int 10``) the second holder appears after half a minute, so the experiment waits for the split.
 The recovery is only measured; the scenarios judge it.
@@ -7,28 +7,19 @@ A split brain ends in the harmful order, in which the rival gives the VIP up in 
 second split has the roles exchanged.
 """
 
-import math
 from collections.abc import Callable
-from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 
+from pytest_rmqha.probes.vip.split_brain import await_holders, drop_vrrp_in_order, longest_publish_stall
 from pytest_rmqha.probes.vip.stale_arp import GARP_DELAY, Announcements, expire_stale_entry, points_to
-from pytest_rmqha.probes.vip.takeover import (
-    await_takeover,
-    await_vip_to_settle,
-)
-from pytest_rmqha.probes.vip.vip_members import find_instances
-from pytest_rmqha.probes.vip.worst_moment import inject_after_sign_of_life
-from pytest_rmqha.probes.waits import await_stable, count_confirms
+from pytest_rmqha.probes.vip.vip_load import build_vip_workload
 from pytest_rmqha.testing import (
     Balancer,
-    Budget,
     Event,
     EventKind,
     Fault,
     History,
-    InvariantNotUpheld,
     Stage,
     Vip,
     Workload,
@@ -42,77 +33,11 @@ from pytest_rmqha.testing import (
     watch_for,
     with_grace,
 )
-from pytest_rmqha.testing.checks import gaps_under_load
-from pytest_rmqha.testing.files import parse_statements, read, read_advertisement_interval
-from pytest_rmqha.testing.stack import list_processes, match_advertisements
 
 SPLIT_WITHIN = seconds(40)
 ONE_AGAIN_WITHIN = seconds(15)
 ANNOUNCED_WITHIN = seconds(15)
 SERVED_AGAIN_WITHIN = seconds(60)
-HEARD_WITHIN = 2  # advertisement intervals
-OFF = ("false", "off", "no")
-
-
-def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]) -> Balancer:
-    """Keep a fault on the VIP's holder until a peer has taken over and serves the workload. Return the old holder."""
-    holder = stage.vip.holder()
-    with workload.running():
-        with inject_after_sign_of_life(stage, make_fault(holder, stage.vip), holder, stage.vip):
-            await_takeover(stage, workload, holder)
-        await_vip_to_settle(stage)
-        workload.await_progress(within=seconds(15))
-    return holder
-
-
-@dataclass
-class HaproxyKill:
-    """Kills HAProxy, and notices if something else starts it before the heal, as a check script or Puppet may."""
-
-    stage: Stage
-    make_kill: Callable[[Balancer, Vip], Fault]  # the scenario names it, so that the plan lists its fault
-    was_restarted: bool = False
-
-    def make_fault(self, balancer: Balancer, vip: Vip) -> Fault:
-        fault = self.make_kill(balancer, vip)
-        killed_pid = None
-
-        def read_pid() -> int:
-            if self.stage.is_disposable:
-                return int(next(iter(list_processes(balancer, "haproxy")), 0))
-            return self.stage.manager.describe_unit(balancer.service, "haproxy").main_pid
-
-        def inject() -> object:
-            nonlocal killed_pid
-            killed_pid = read_pid()
-            return fault.inject()
-
-        def was_replaced() -> bool:
-            return killed_pid is not None and read_pid() not in (0, killed_pid)
-
-        def in_effect() -> bool:
-            # A restart may come before the first probe, which then never sees HAProxy down.
-            return fault.in_effect() or was_replaced()
-
-        def heal() -> None:
-            try:
-                self.was_restarted = was_replaced()
-            finally:
-                fault.heal()
-
-        return replace(fault, inject=inject, in_effect=in_effect, heal=heal)
-
-
-def watch_holders_during_outage(stage: Stage, workload: Workload, duration: float) -> set[str]:
-    """Wait until no confirm has arrived for ``duration`` seconds. Return the VIP holders seen meanwhile."""
-    holders: set[str] = set()
-
-    def ask() -> int:
-        holders.update(map(str, stage.vip.holders()))
-        return count_confirms(workload)
-
-    await_stable(ask, duration, what=f"{duration:g} s without a confirm", within=seconds(3 * duration), every=0.5)
-    return holders
 
 
 @dataclass(frozen=True)
@@ -148,44 +73,10 @@ class _Split:
         return len(self.during) == 2 and self.before not in self.after and bool(self.neighbour_is_holder)
 
 
-def _drop_vrrp_in_order(stage: Stage, holder: Balancer, vip: Vip) -> Fault:
-    """Drop VRRP at the VIP's holder.
-
-    A copy is healed in the harmful order: the holder is heard before it hears its rival, which then gives the VIP up
-    in silence. In the other order, the holder notices it and announces the VIP again.
-    """
-    fault = vrrp_dropped(holder, vip)
-    if not stage.is_disposable:
-        return fault
-    instances = find_instances(stage, vip)
-    interval = max(map(read_advertisement_interval, instances.values()), default=1.0)
-    advertisements = [("output", match) for match in match_advertisements(vip.router_id)]
-
-    def heal() -> None:
-        with ExitStack() as muted:
-            try:
-                for rival in vip.holders():
-                    if rival != holder and not _advertises_before_yielding(stage, rival):
-                        muted.callback(rival.filter.lift)
-                        rival.filter.drop(advertisements)
-            finally:
-                fault.heal()
-            _await_holders(stage, 1, seconds(HEARD_WITHIN * interval))  # a rival with a higher priority stays
-
-    return replace(fault, heal=heal)
-
-
-def _advertises_before_yielding(stage: Stage, balancer: Balancer) -> bool:
-    """Return whether the balancer has ``higher_prio_send_advert``, with which the order does not matter."""
-    statements = parse_statements(read(stage.stack.config_files[balancer.service]).lines)
-    settings = [statement for statement in statements if statement.keyword.endswith("higher_prio_send_advert")]
-    return any(setting.argument.lower() not in OFF for setting in settings)
-
-
-@experiment(seconds=19, faults=[_drop_vrrp_in_order, vrrp_dropped])
+@experiment(seconds=19, faults=[drop_vrrp_in_order, vrrp_dropped])
 def drop_vrrp_packets(stage: Stage) -> TwoHolders:
     """Drop VRRP advertisements, so that the standby takes the VIP as well. If it keeps the VIP, do so once more."""
-    return _run_split_brain(stage, partial(_drop_vrrp_in_order, stage), repeats_if_vip_moves=True)
+    return _run_split_brain(stage, partial(drop_vrrp_in_order, stage), repeats_if_vip_moves=True)
 
 
 @experiment(seconds=15, faults=[keepalived_killed])
@@ -203,7 +94,7 @@ def _run_split_brain(
     ``nopreempt`` it may have the higher priority, and keep the VIP. A second split then has the roles exchanged.
     A split is also made again if a rare announcement may have fallen into it, because the next one cannot.
     """
-    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+    workload = build_vip_workload(stage)
     earlier_heals: list[tuple[Event, float]] = []  # each with the time at which the next split began
 
     def split_again(last: _Split) -> _Split:
@@ -240,11 +131,11 @@ def _split_and_heal(stage: Stage, workload: Workload, make_fault: Callable[[Bala
     announcements = Announcements(stage, holder)
     with announcements.keep_period():
         with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
-            during = _await_holders(stage, 2, SPLIT_WITHIN)
+            during = await_holders(stage, 2, SPLIT_WITHIN)
             makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
             if holder.runs("keepalived"):
                 announcements.await_worst_moment([rival for rival in during if rival != holder])
-        after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
+        after = await_holders(stage, 1, ONE_AGAIN_WITHIN)
         ended_at = clock.now()
 
         neighbour_is_holder = None
@@ -266,21 +157,3 @@ def _split_and_heal(stage: Stage, workload: Workload, make_fault: Callable[[Bala
         was_entry_removed=was_entry_removed,
         may_be_lucky=announcements.is_rare and len(during) == 2 and is_served and bool(neighbour_is_holder),
     )
-
-
-def longest_publish_stall(history: History, healed: float, until: float = math.inf) -> float:
-    """Return the longest publisher stall after ``healed`` that began before ``until``.
-
-    Consumers rely on heartbeats and have their own limit.
-    """
-    gaps = gaps_under_load(history, "publish")
-    stalls = [gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed and gap.start < until]
-    return max(stalls, default=0.0)
-
-
-def _await_holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, ...]:
-    """Return the VIP holders as soon as there are ``count``, or the current ones on a timeout."""
-    try:
-        return stage.vip.await_holders(count, within=within)
-    except InvariantNotUpheld:
-        return stage.vip.holders()

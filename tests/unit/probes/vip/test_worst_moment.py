@@ -1,6 +1,5 @@
 """A fault of the VIP's holder follows its check or its advertisement, wherever in the period it was requested."""
 
-import importlib
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -8,6 +7,7 @@ import pytest
 
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.faults import vip as vip_faults
+from pytest_rmqha.probes.vip import worst_moment
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.vip import Vip
 from tests.support.doubles.fakes import FakeClock, World
@@ -76,7 +76,6 @@ class Pair:
             in_effect=lambda: bool(active),
             is_gone=lambda: not active,
         )
-        worst_moment = importlib.import_module("pytest_rmqha.probes.vip.worst_moment")
         with worst_moment.inject_after_sign_of_life(self.stage, fault, self.holder, self.vip):
             (injected_at,) = active
             assert self.stage.chaos.on_strike == []

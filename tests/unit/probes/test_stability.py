@@ -1,28 +1,25 @@
 """The wait for a value that no longer changes."""
 
-import importlib
-from types import SimpleNamespace
-
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import BudgetSpent
+from pytest_rmqha.probes.waits import await_stable
 from tests.support.doubles.fakes import FakeClock
 
 
 @pytest.fixture
 def wait(monkeypatch):
     """Provide a wait for 3 s of stability, which passes the elapsed time to ``ask`` and returns it with the answer."""
-    module, fake_clock = importlib.import_module("pytest_rmqha.probes.waits"), FakeClock()
-    monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
-    began, options = (
-        fake_clock.at,
-        {"what": "x", "within": seconds(10), "every": 1, "clock": fake_clock.now, "sleep": fake_clock.sleep},
-    )
-    return lambda ask, *more: (
-        module.await_stable(lambda: ask(fake_clock.at - began), 3, *more, **options),
-        fake_clock.at - began,
-    )
+    clock = FakeClock()
+    clock.install(monkeypatch)
+    began = clock.now()
+
+    def run(ask, *accepts):
+        answer = await_stable(lambda: ask(clock.now() - began), 3, *accepts, what="x", within=seconds(10), every=1)
+        return answer, clock.now() - began
+
+    return run
 
 
 def test_a_change_restarts_the_period(wait):

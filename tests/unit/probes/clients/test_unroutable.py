@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import importlib
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.probes.clients import unroutable
 
 
 def make_not_found_error() -> KeyError:
@@ -32,10 +32,9 @@ def test_each_api_response_is_described(answer: Any, refused: bool) -> None:
     exchanges: list[str] = []
     api = SimpleNamespace(ask=ask, put_exchange=lambda _vhost, name: exchanges.append(name))
     cluster = SimpleNamespace(vhost="s", any_answering=lambda: SimpleNamespace(api=api))
-    experiment = importlib.import_module("suites.clients.unsafe_clients")
 
-    responses = experiment.publish_and_get(cluster)
+    responses = unroutable.publish_and_get(cluster)
 
     assert exchanges == ["my-new-exchange"]
     assert responses.published == {"routed": False}
-    assert experiment.is_not_found(responses.got) is refused
+    assert unroutable.is_not_found(responses.got) is refused

@@ -1,10 +1,9 @@
 """A fail-back is left to G8, and a split brain ends in the order that leaves ARP caches stale."""
 
-import importlib
-
 import pytest
 
 from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.probes.vip import split_brain, vip_moves
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
@@ -12,11 +11,6 @@ from tests.support.stages import make_stage
 
 FAILOVER = TrafficGap("p.load", "publish", 1, 4)
 FAIL_BACK = TrafficGap("p.load", "publish", 8.9, 25)
-
-
-@pytest.fixture
-def experiments():
-    return importlib.import_module
 
 
 def make_files(world, setting):
@@ -28,7 +22,7 @@ def make_files(world, setting):
     ("setting", "is_disposable", "expected"),
     [("", True, (FAILOVER,)), ("nopreempt", True, (FAILOVER, FAIL_BACK)), ("", False, (FAILOVER, FAIL_BACK))],
 )
-def test_only_a_fail_back_that_g8_will_judge_is_omitted(experiments, monkeypatch, setting, is_disposable, expected):
+def test_only_a_fail_back_that_g8_will_judge_is_omitted(monkeypatch, setting, is_disposable, expected):
     FakeClock().install(monkeypatch)
     world = World()
     world.timeline.add(EventKind.FAULT_HEALED, "fault", at=5.0)
@@ -36,24 +30,21 @@ def test_only_a_fail_back_that_g8_will_judge_is_omitted(experiments, monkeypatch
     stage = make_stage(world, config_files=make_files(world, setting), is_disposable=is_disposable)
     history = History((), gaps=(FAILOVER, FAIL_BACK), window=(0, 30))
 
-    assert (
-        experiments("pytest_rmqha.probes.vip.vip_moves").omit_fail_back(stage, history, world.balancers[0]).gaps
-        == expected
-    )
+    assert vip_moves.omit_fail_back(stage, history, world.balancers[0]).gaps == expected
 
 
 @pytest.mark.parametrize(
     ("setting", "expected"),
     [("", {"lb2"}), ("higher_prio_send_advert false", {"lb2"}), ("higher_prio_send_advert", set())],
 )
-def test_holder_is_heard_before_its_rival(experiments, monkeypatch, setting, expected):
+def test_holder_is_heard_before_its_rival(monkeypatch, setting, expected):
     clock = FakeClock()
     clock.install(monkeypatch)
     world = World()
     muted_while_waiting = set()
     clock.then = lambda: muted_while_waiting.update(name for name, drops in world.filters.items() if drops.rules)
     stage = make_stage(world, config_files=make_files(world, setting))
-    fault = experiments("suites.balancers.failover")._drop_vrrp_in_order(stage, world.balancers[0], world.vip)
+    fault = split_brain.drop_vrrp_in_order(stage, world.balancers[0], world.vip)
     fault.inject()
     world.holders.append("lb2")
 
@@ -63,11 +54,11 @@ def test_holder_is_heard_before_its_rival(experiments, monkeypatch, setting, exp
     assert [drops.rules for drops in world.filters.values()] == [None, None]
 
 
-def test_wait_to_connect_that_outlasts_a_fail_back_keeps_its_end(experiments):
+def test_wait_to_connect_that_outlasts_a_fail_back_keeps_its_end():
     results = [("prober", 1, False), ("idle", 2, True), ("prober", 11, False), ("idle", 11, False)]
     results += [("prober", 12, True), ("prober", 13, False)]
     history = History((), connects=tuple(Connect(role, at, 0.5, ok) for role, at, ok in results))
 
-    attempts = experiments("pytest_rmqha.probes.vip.vip_moves").list_attempts_to_recover(history, 10)
+    attempts = vip_moves.list_attempts_to_recover(history, 10)
 
     assert [(attempt.role, attempt.at) for attempt in attempts] == [("prober", 11), ("prober", 12)]

@@ -1,6 +1,5 @@
 """A fault lasts until the timers in the balancers' files have run out, and no longer."""
 
-import importlib
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -9,6 +8,10 @@ import pytest
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.faults import vip as vip_faults
+from pytest_rmqha.probes.balancers import slow_timers
+from pytest_rmqha.probes.power_cuts import power_cut
+from pytest_rmqha.probes.queues import user_backlog
+from pytest_rmqha.probes.vip import takeover
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.vip import Vip
 from tests.support.doubles.fakes import FakeClock, World
@@ -29,11 +32,6 @@ def clock(monkeypatch):
     return fake_clock
 
 
-@pytest.fixture
-def slow_timers(clock):
-    return importlib.import_module("pytest_rmqha.probes.balancers.slow_timers")
-
-
 def format_keepalived(priority, check, instance):
     return (
         f"vrrp_script chk {{\nscript /bin/true\n{check}\n}}\n"
@@ -47,7 +45,7 @@ def is_cut_short(stage):
 
 
 @pytest.fixture
-def fail_over(slow_timers, clock, monkeypatch):
+def fail_over(clock, monkeypatch):
     """Return a function that waits for a takeover. It returns the stage, the seconds waited, and whether it came."""
 
     def run(*, check="", instance="", log="", moves_after=NEVER, make_fault=vip_faults.haproxy_killed):
@@ -71,7 +69,7 @@ def fail_over(slow_timers, clock, monkeypatch):
             is_gone=lambda: not active,
         )
         with stage.chaos.inject(fault):
-            successor = importlib.import_module("pytest_rmqha.probes.vip.takeover").find_successor(stage, holder)
+            successor = takeover.find_successor(stage, holder)
             return stage, clock.now() - began, successor == standby
 
     return run
@@ -140,7 +138,7 @@ def failed_broker(clock, monkeypatch):
 
 
 @pytest.mark.parametrize(("is_failing", "waited"), [(True, 15), (False, 0)])
-def test_only_a_failing_health_check_is_awaited(slow_timers, failed_broker, clock, is_failing, waited):
+def test_only_a_failing_health_check_is_awaited(failed_broker, clock, is_failing, waited):
     stage, servers = failed_broker(is_failing=is_failing)
     began = clock.now()
 
@@ -152,7 +150,7 @@ def test_only_a_failing_health_check_is_awaited(slow_timers, failed_broker, cloc
 
 
 @pytest.mark.parametrize("is_failing", [True, False])
-def test_short_fault_that_ends_while_a_check_is_failing_leaves_a_lower_limit(slow_timers, failed_broker, is_failing):
+def test_short_fault_that_ends_while_a_check_is_failing_leaves_a_lower_limit(failed_broker, is_failing):
     stage, servers = failed_broker(is_failing=is_failing)
 
     slow_timers.note_pending_detection(stage, servers)
@@ -162,15 +160,14 @@ def test_short_fault_that_ends_while_a_check_is_failing_leaves_a_lower_limit(slo
 
 @pytest.mark.parametrize(("members", "awaited"), [("ab", []), ("abc", ["live"]), ("bc", ["live"])])
 def test_restart_does_not_wait_for_a_queue_without_a_majority(monkeypatch, members, awaited):
-    module = importlib.import_module("pytest_rmqha.probes.queues.user_backlog")
     await_confirms = Mock(return_value=True)
-    monkeypatch.setattr(module, "await_further_confirms", await_confirms)
+    monkeypatch.setattr(user_backlog, "await_further_confirms", await_confirms)
     victim = Mock()
     victim.name = "a"
     target = Mock(queue=Mock(type="quorum", replicas=Mock(members=frozenset(members))))
     load = Mock(targets=[target], name_client=lambda *_: "live")
     load.workload.status.return_value = {"streams": {"live": {"alive": True}}}
-    backlog = module.UserBacklog(Mock(agreed_load=None), victim, "a restart")
+    backlog = user_backlog.UserBacklog(Mock(agreed_load=None), victim, "a restart")
     backlog._load = load
 
     backlog.await_further_messages(seconds(30))
@@ -181,11 +178,10 @@ def test_restart_does_not_wait_for_a_queue_without_a_majority(monkeypatch, membe
 
 @pytest.mark.parametrize("has_confirmed", [True, False])
 def test_power_cut_that_ends_without_confirms_leaves_a_lower_limit(monkeypatch, has_confirmed):
-    module = importlib.import_module("pytest_rmqha.probes.power_cuts.power_cut")
-    monkeypatch.setattr(module, "_await_confirms", lambda *_: has_confirmed)
+    monkeypatch.setattr(power_cut, "_await_confirms", lambda *_: has_confirmed)
     stage = make_stage()
     stage.timeline.add(EventKind.FAULT_INJECTED, "power cut")
 
-    module._await_new_leaders(stage, Mock(), {}, ())
+    power_cut._await_new_leaders(stage, Mock(), {}, ())
 
     assert is_cut_short(stage) is not has_confirmed

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import importlib
 from collections.abc import Callable, Mapping
-from typing import Any
 
 import pytest
+
+from pytest_rmqha.probes.balancers import spread
 
 NODES = ("a", "b", "c")
 BACK = "b"
 Deal = Callable[[int, Mapping[str, int]], str]
-
-
-@pytest.fixture
-def views() -> Any:
-    return importlib.import_module("suites.balancers.monitoring")
 
 
 def roundrobin(number: int, _: Mapping[str, int]) -> str:
@@ -54,11 +49,11 @@ def distribute(deal: Deal, count: int, has: dict[str, int]) -> dict[str, int]:
 
 @pytest.mark.parametrize("elsewhere", [(0, 0, 0), (4, 3, 2), (6, 0, 3)])
 @pytest.mark.parametrize("deal", [roundrobin, leastconn])
-def test_every_distributing_algorithm_passes(views: Any, deal: Deal, elsewhere: tuple[int, int, int]) -> None:
+def test_every_distributing_algorithm_passes(deal: Deal, elsewhere: tuple[int, int, int]) -> None:
     """A broker dies, its connections are distributed to the others, and it returns without any."""
     has = dict(zip(NODES, elsewhere, strict=True))
-    before = distribute(deal, views.NEW_CONNECTIONS, has)
-    assert min(before.values()) >= views.MINIMUM_SHARE
+    before = distribute(deal, spread.NEW_CONNECTIONS, has)
+    assert min(before.values()) >= spread.MINIMUM_SHARE
 
     lasting = {**before, BACK: 0}
     has[BACK] = 0
@@ -66,9 +61,9 @@ def test_every_distributing_algorithm_passes(views: Any, deal: Deal, elsewhere: 
         other = "ac"[number % 2]
         lasting[other] += 1
         has[other] += 1
-    after = distribute(deal, views.NEW_CONNECTIONS, has)
+    after = distribute(deal, spread.NEW_CONNECTIONS, has)
 
-    assert views.describe_imbalance(after, lasting, BACK) == ""
+    assert spread.describe_imbalance(after, lasting, BACK) == ""
 
 
 @pytest.mark.parametrize(
@@ -80,11 +75,11 @@ def test_every_distributing_algorithm_passes(views: Any, deal: Deal, elsewhere: 
         (slowly_to_the_one_that_is_back, "the restarted node b received 2 of the new connections; the minimum is 4"),
     ],
 )
-def test_a_broker_that_is_left_out_is_named(views: Any, deal: Deal, why: str) -> None:
-    after = distribute(deal, views.NEW_CONNECTIONS, dict.fromkeys(NODES, 0))
+def test_a_broker_that_is_left_out_is_named(deal: Deal, why: str) -> None:
+    after = distribute(deal, spread.NEW_CONNECTIONS, dict.fromkeys(NODES, 0))
 
-    assert views.describe_imbalance(after, {"a": 12, "b": 0, "c": 12}, BACK) == why
+    assert spread.describe_imbalance(after, {"a": 12, "b": 0, "c": 12}, BACK) == why
 
 
-def test_new_connections_that_increase_the_imbalance_fail(views: Any) -> None:
-    assert "neither" in views.describe_imbalance({"a": 18, "b": 4, "c": 2}, {"a": 12, "b": 0, "c": 12}, BACK)
+def test_new_connections_that_increase_the_imbalance_fail() -> None:
+    assert "neither" in spread.describe_imbalance({"a": 18, "b": 4, "c": 2}, {"a": 12, "b": 0, "c": 12}, BACK)

@@ -1,11 +1,11 @@
 """A kill of HAProxy counts even if a script restarts it before the first probe."""
 
-import importlib
 from unittest.mock import Mock
 
 import pytest
 
 from pytest_rmqha.faults.vip import haproxy_killed
+from pytest_rmqha.probes.balancers.haproxy_restarts import RestartWatch
 from pytest_rmqha.stack.vip import Vip
 from tests.support.doubles.fakes import PROCESS_IDS, World
 from tests.support.stages import make_stage
@@ -16,8 +16,9 @@ def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(pid_aft
     stage = make_stage(is_disposable=False)
     unit = stage.manager.describe_unit.return_value
     unit.main_pid = 42
-    kill = importlib.import_module("suites.balancers.failover").HaproxyKill(stage, haproxy_killed)
-    fault = kill.make_fault(Mock(service="edge1"), Vip("198.18.0.9", ()))
+    balancer = Mock(service="edge1")
+    haproxy = RestartWatch(stage, balancer)
+    fault = haproxy.watch(haproxy_killed(balancer, Vip("198.18.0.9", ())))
     assert not fault.in_effect()
 
     fault.inject()
@@ -25,14 +26,14 @@ def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(pid_aft
 
     assert fault.in_effect() == was_killed
     fault.heal()
-    assert kill.was_restarted == was_killed
+    assert haproxy.was_restarted == was_killed
 
 
 @pytest.mark.parametrize("is_restarted", [True, False])
 def test_kill_in_a_copy_notices_a_restart_by_a_script(is_restarted, monkeypatch):
     world = World()
-    kill = importlib.import_module("suites.balancers.failover").HaproxyKill(make_stage(world), haproxy_killed)
-    fault = kill.make_fault(world.balancers[0], world.vip)
+    haproxy = RestartWatch(make_stage(world), world.balancers[0])
+    fault = haproxy.watch(haproxy_killed(world.balancers[0], world.vip))
 
     fault.inject()
     if is_restarted:
@@ -43,4 +44,4 @@ def test_kill_in_a_copy_notices_a_restart_by_a_script(is_restarted, monkeypatch)
 
     assert fault.in_effect()
     fault.heal()
-    assert kill.was_restarted == is_restarted
+    assert haproxy.was_restarted == is_restarted

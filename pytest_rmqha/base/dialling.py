@@ -14,6 +14,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import cache
 
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.errors import ToolFailed
@@ -68,9 +69,13 @@ def adds_proxy_header(host: str, port: int) -> bool:
 
 def seal(addresses: Iterable[str]) -> None:
     """Make any direct connection to these addresses fail for the rest of this process, in every library."""
-    if not _routing.sealed:
-        sys.addaudithook(_refuse_direct_connection)
+    _watch_connections()
     _routing.sealed.update(addresses)
+
+
+@cache  # a hook cannot be removed, and each one slows down the whole interpreter
+def _watch_connections() -> None:
+    sys.addaudithook(_refuse_direct_connection)
 
 
 def _refuse_direct_connection(event: str, arguments: tuple[object, ...]) -> None:

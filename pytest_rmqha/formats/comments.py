@@ -78,6 +78,7 @@ def strip_shell_comment(line: str) -> str:
     return _cut(_SHELL, line)
 
 
+@lru_cache(maxsize=4096)  # several parsers read each line, for each member
 def _cut(syntax: re.Pattern[str], line: str) -> str:
     for match in syntax.finditer(line):
         if match["comment"]:

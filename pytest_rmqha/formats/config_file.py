@@ -44,6 +44,11 @@ def _compute_digest(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
+@lru_cache(maxsize=256)  # pathlib parses both paths again for each comparison
+def _relate(path: Path, folder: Path) -> Path | None:
+    return path.relative_to(folder) if path.is_relative_to(folder) else None
+
+
 @dataclass(frozen=True)
 class ConfigFile:
     """A member's file. ``origin`` is the path it was read from, and ``target`` its path in the container."""
@@ -60,7 +65,7 @@ class ConfigFile:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sha256", _compute_digest(self.content))
-        if self.folder and not self.origin.is_relative_to(self.folder):
+        if self.folder and _relate(self.origin, self.folder) is None:
             object.__setattr__(self, "folder", None)
 
     @classmethod
@@ -78,7 +83,7 @@ class ConfigFile:
     @property
     def shown_path(self) -> str:
         """The path in reports. It opens from the user's folder, so that of a file elsewhere is absolute."""
-        return str(self.origin.relative_to(self.folder) if self.folder else self.origin)
+        return str(_relate(self.origin, self.folder) if self.folder else self.origin)
 
     def with_full_path(self) -> Self:
         """Return the file as reports name it if it belongs to a second folder."""
@@ -251,14 +256,15 @@ def get_member(files: Sequence[ConfigFile]) -> MemberFiles:
 def read_file(path: Path, target: str, folder: Path | None = None) -> ConfigFile:
     """Read a file, or raise UserInputError. If it is in the user's ``folder``, reports name it from there."""
     try:
-        refuse_large_file(path, path.stat().st_size)
+        status = path.stat()
+        refuse_large_file(path, status.st_size)
         content = path.read_bytes()
     except OSError as error:
         raise UserInputError(
             "configuration file", str(path), "a readable file", f"make it readable ({error.strerror})"
         ) from None
     refuse_excessive_definitions(path, content)
-    mode = 0o755 if path.stat().st_mode & stat.S_IXUSR else 0o644
+    mode = 0o755 if status.st_mode & stat.S_IXUSR else 0o644
     return ConfigFile(name=path.name, origin=path, target=target, content=content, mode=mode, folder=folder)
 
 

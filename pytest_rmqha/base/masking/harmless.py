@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 
 from pytest_rmqha.base.masking.words import MASKED
 
@@ -113,6 +114,7 @@ _RANDOM_LABEL = re.compile(r"(?<![\w-])(?=(?:[A-Za-z]*\d+[A-Za-z]){2})[A-Za-z\d]
 """Matches ``eo4x9k2m`` in the host of a webhook that has a domain of its own."""
 
 
+@lru_cache(maxsize=4096)
 def is_harmless(word: str) -> bool:
     """Return whether the word is an option, an address or a file, or consists of listed words and a short number."""
     if _LIKE_A_PASSWORD.fullmatch(word):

@@ -257,6 +257,7 @@ def sanitise(line: str) -> str:
     return redact(_CONTROL.sub("\ufffd", line))
 
 
+@lru_cache(maxsize=4096)  # reports and comparisons mask the same names and lines again and again
 def redact(line: str) -> str:
     """Return the line with each secret replaced by ``***``."""
     kept = []

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.errors import UserInputError
@@ -51,7 +51,7 @@ def _walk(top: Path, place: Path, parents: tuple[str, ...]) -> Iterator[tuple[st
     """Yield the relative and the whole path of each file. ``parents`` are the names that lead from top to place."""
     if len(parents) >= MAX_DEPTH:
         raise _make_error(top, f"sub-folders more than {MAX_DEPTH} levels deep: {place.relative_to(top)}")
-    for path in sorted(place.iterdir()):
+    for path in sorted(place.iterdir(), key=lambda path: path.name):
         if path.name.startswith("."):
             continue
         names = (*parents, path.name)
@@ -130,6 +130,7 @@ class Tree:
                     yield target, layer[name]
 
 
+@lru_cache(maxsize=256)
 def _split_pattern(pattern: str) -> tuple[str, int]:
     """Return the folder before the first wildcard and the number of levels below it: ("/a", 2) for ``/a/*/c``."""
     parts = PurePosixPath(pattern).parts

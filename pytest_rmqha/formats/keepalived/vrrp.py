@@ -12,6 +12,7 @@ import ipaddress
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -237,6 +238,7 @@ def find_other_vips(
     return tuple(sorted(address for address in addresses if is_ipv4(address)))
 
 
+@lru_cache(maxsize=1024)
 def is_ipv4(address: str) -> bool:
     """Return whether a run can observe who holds the address, which requires IPv4."""
     try:
@@ -368,6 +370,7 @@ def _is_address_owner(values: Mapping[str, VrrpSetting]) -> bool:
     return "state" in values and values["state"].value == MASTER
 
 
+@lru_cache(maxsize=1024)
 def normalise_address(word: str) -> str:
     """Strip the prefix length, and normalise an IPv6 address."""
     host = word.partition("/")[0]

@@ -185,8 +185,10 @@ def find_effective_assignment(
     prefixed_name = PREFIX + name
     in_env_conf = read_env_conf(files, environment).last
     value = environment.get(prefixed_name, "")
-    virtual_file = _make_virtual_file([f"{prefixed_name}={value}"])
-    in_container = Assignment(name=prefixed_name, value=value, added=value, file=virtual_file, line=1)
+    in_container = None
+    if value:
+        virtual_file = _make_virtual_file([f"{prefixed_name}={value}"])
+        in_container = Assignment(name=prefixed_name, value=value, added=value, file=virtual_file, line=1)
 
     by_precedence = (in_env_conf.get(prefixed_name), in_container, in_env_conf.get(name))
     for assignment in by_precedence:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import NamedTuple
 
 from pytest_rmqha.base.derived import derived_once
@@ -128,7 +129,8 @@ class _SettingsReader:
         """Read a file in rabbitmq.conf syntax. A later setting overrides an earlier one, even an included one."""
         if file not in self.files_read:
             self.files_read.append(file)
-            self.malformed += _find_malformed_lines(file)
+            for number, text in _find_malformed_lines(tuple(file.lines)):
+                self.malformed.append(SourceLine(file, number, text))
 
         includes_by_line = dict(find_includes(file, CUTTLEFISH_INCLUDE))
         settings_by_line = {}
@@ -334,19 +336,26 @@ def _read_files_in_order(reader: _SettingsReader, files: MemberFiles) -> None:
         reader.read_terms(terms_file)
 
 
-def parse_settings(file: ConfigFile) -> Iterator[ConfLine]:
-    """Yield each setting of a file in rabbitmq.conf syntax. Keys and values are case-sensitive.
+def parse_settings(file: ConfigFile) -> Sequence[ConfLine]:
+    """Return each setting of a file in rabbitmq.conf syntax. Keys and values are case-sensitive.
 
     Double quotes are part of a value and single quotes are not. A value in triple single quotes may span lines
     (cuttlefish's conf_parse.peg).
     """
-    lines = enumerate(file.lines, 1)
+    return _parse_lines(tuple(file.lines))
+
+
+@lru_cache(maxsize=32)  # brokers usually have the same files
+def _parse_lines(texts: tuple[str, ...]) -> tuple[ConfLine, ...]:
+    settings = []
+    lines = enumerate(texts, 1)
     for number, line in lines:
         if opened := _MULTILINE.fullmatch(line):
-            yield ConfLine(number, _unescape_key(opened), _read_multiline_value(opened["start"], lines))
+            settings.append(ConfLine(number, _unescape_key(opened), _read_multiline_value(opened["start"], lines)))
         elif setting := _SETTING.fullmatch(strip_cuttlefish_comment(line)):
             value = setting["bare"] if setting["quoted"] is None else setting["quoted"]
-            yield ConfLine(number, _unescape_key(setting), value)
+            settings.append(ConfLine(number, _unescape_key(setting), value))
+    return tuple(settings)
 
 
 def _read_multiline_value(start: str, following_lines: Iterator[tuple[int, str]]) -> str:
@@ -360,18 +369,21 @@ def _read_multiline_value(start: str, following_lines: Iterator[tuple[int, str]]
     return value.partition("'''")[0].strip("\r\n")
 
 
-def _find_malformed_lines(file: ConfigFile) -> Iterator[SourceLine]:
-    """Yield the lines that are not a setting, a part of a quoted value, an include or a comment."""
-    text = "\n".join(file.lines)
+@lru_cache(maxsize=32)
+def _find_malformed_lines(lines: tuple[str, ...]) -> tuple[tuple[int, str], ...]:
+    """Return the number and text of each line that is no setting, part of a quoted value, include or comment."""
+    malformed = []
+    text = "\n".join(lines)
     start_of_line = 0
     end_of_value = 0
-    for number, line in enumerate(file.lines, 1):
+    for number, line in enumerate(lines, 1):
         if start_of_line >= end_of_value:
             if quoted := _QUOTED_SETTING.match(text, start_of_line):
                 end_of_value = quoted.end()
             elif not _WELL_FORMED.match(line):
-                yield SourceLine(file, number, line)
+                malformed.append((number, line))
         start_of_line += len(line) + 1
+    return tuple(malformed)
 
 
 def find_quoted_values(file: ConfigFile) -> Iterator[tuple[int, str]]:

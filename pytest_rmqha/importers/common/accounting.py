@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import Enum, auto
+from functools import cache
 from pathlib import Path
 
 from pytest_rmqha.deployment.deployment import Deployment
@@ -152,16 +153,18 @@ def _list_used_files(deployment: Deployment) -> dict[_Kind, set[Path]]:
     for broker in deployment.topology.brokers:
         files = deployment.services[broker.service].files
         settings = read_settings(MemberFiles(files, environment=dict(broker.environment)))
-        used[_Kind.BROKER_SETTINGS].update(file.origin.resolve() for file in settings.files)
-        used[_Kind.BROKER_FILE].update(file.origin.resolve() for file in files)
-        used[_Kind.BROKER_FILE].update(file.original.resolve() for file in files if isinstance(file, AmendedFile))
+        used[_Kind.BROKER_SETTINGS].update(file.origin for file in settings.files)
+        used[_Kind.BROKER_FILE].update(file.origin for file in files)
+        used[_Kind.BROKER_FILE].update(file.original for file in files if isinstance(file, AmendedFile))
     for proxy in deployment.topology.balancers:
-        used[_Kind.PROXY_FILE].update(file.origin.resolve() for file in deployment.services[proxy.service].files)
+        used[_Kind.PROXY_FILE].update(file.origin for file in deployment.services[proxy.service].files)
 
     used[_Kind.DEFINITIONS].update(used[_Kind.BROKER_FILE])
     if deployment.imported is not None:
-        used[_Kind.DEFINITIONS].add(deployment.imported.origin.resolve())
-    return used
+        used[_Kind.DEFINITIONS].add(deployment.imported.origin)
+
+    resolve = cache(Path.resolve)  # most files belong to several members
+    return {kind: set(map(resolve, paths)) for kind, paths in used.items()}
 
 
 def _describe_file(path: Path, deployment: Deployment, *, is_mounted: bool) -> str:

@@ -80,7 +80,7 @@ def _choose_summary_folder(name: str) -> str:
 def is_report(folder: Path) -> bool:
     """Return whether the folder holds the results of a run, which include copies of the configuration."""
     try:
-        names = {path.name for path in folder.iterdir()}
+        names = set(os.listdir(folder))  # noqa: PTH208 - no paths are needed, and building them is slow
     except OSError:
         return False
 
@@ -214,6 +214,8 @@ def _walk_repository(folder: Path, git_files: Sequence[Path]) -> Iterator[Path]:
 
 def _list_git_files(folder: Path) -> list[Path]:
     """Return the tracked and the new files, or nothing outside a repository. A submodule is one entry."""
+    if not _is_in_repository(folder):
+        return []
     command = ["git", "-c", "core.fsmonitor=false", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     # In a Git hook, GIT_DIR and its relatives point to the hook's repository.
     environment = {key: value for key, value in os.environ.items() if not key.startswith("GIT_")}
@@ -224,6 +226,12 @@ def _list_git_files(folder: Path) -> list[Path]:
     except (OSError, subprocess.SubprocessError):
         return []
     return [folder / os.fsdecode(name) for name in result.stdout.split(b"\0") if name not in (b"", b"./")]
+
+
+def _is_in_repository(folder: Path) -> bool:
+    """Return whether Git may find a repository. Starting it to ask takes longer than listing most folders."""
+    real_folder = Path(os.path.realpath(folder))
+    return any(os.path.lexists(parent / ".git") for parent in (real_folder, *real_folder.parents))
 
 
 def is_file(path: str | Path) -> bool:

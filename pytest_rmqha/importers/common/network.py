@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPV4LENGTH, IPv4Address, IPv4Network
+from itertools import chain
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
@@ -51,9 +52,10 @@ class AddressPool:
 
     def take(self, lowest_octet: int = FIRST_HOST_OCTET) -> str:
         """Reserve and return a free address that ends in ``lowest_octet`` or more, preferably in the user's network."""
-        nearby = [self._block[octet] for octet in range(lowest_octet, BROADCAST_OCTET)]
-        preferred = [address for address in nearby if address in self._preferred]
-        for address in map(str, (*preferred, *nearby)):
+        octets = range(lowest_octet, BROADCAST_OCTET)
+        preferred = (self._block[octet] for octet in octets if self._block[octet] in self._preferred)
+        nearby = (self._block[octet] for octet in octets)
+        for address in map(str, chain(preferred, nearby)):
             if address not in self._taken and not is_reserved(address, self.networks):
                 self._taken.add(address)
                 return address

@@ -8,6 +8,7 @@ pytest loads this module in every project, so it imports no other module of the 
 from __future__ import annotations
 
 from datetime import date
+from functools import lru_cache
 from typing import NamedTuple
 
 
@@ -70,6 +71,7 @@ class PatchChange(NamedTuple):
         return release > parse_release(self.first_releases[-1])
 
 
+@lru_cache(maxsize=256)  # every comparison of two series needs it
 def parse_version(version: str) -> tuple[int, ...]:
     """Return (major, minor) of a version for comparison, or an empty tuple if it has none."""
     parts = version.split(".")[:2]

@@ -10,7 +10,14 @@ from pytest_rmqha.base.masking.values import Values
 
 
 @pytest.fixture(autouse=True)
-def no_secret_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
+def isolated_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    """This is one fixture, because each further one would cost the whole suite several seconds."""
+    _forget_secrets(monkeypatch)
+    monkeypatch.setattr(dialling, "_routing", dialling._Routing())
+    _hide_real_stacks(monkeypatch)
+
+
+def _forget_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(known, "_known", Values(()))
     monkeypatch.setattr(known, "_opaque", Values(()))
     monkeypatch.setattr(known, "_phrases", {})
@@ -18,13 +25,7 @@ def no_secret_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(public, "_names", frozenset())
 
 
-@pytest.fixture(autouse=True)
-def nothing_is_sealed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dialling, "_routing", dialling._Routing())
-
-
-@pytest.fixture(autouse=True)
-def nothing_real_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
+def _hide_real_stacks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hide this machine's engine, and the servers that ``rmqha clean`` would find."""
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
     monkeypatch.setenv("XDG_STATE_HOME", "/dev/null/state")  # not even root can create it

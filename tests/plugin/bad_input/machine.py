@@ -41,6 +41,12 @@ PRELOADED = (
         f"pytest_rmqha.plugin.{name}"
         for name in (
             "hooks",
+            "fixtures",
+            "output.masked_reports",
+            "output.plain_test_risks",
+            "output.plain_tracebacks",
+            "output.terminal_summary",
+            "runtest.leads",
             "lifecycle.stack_fixture",
             "runtest.stage_fixture",
             "collection.collecting",
@@ -53,6 +59,7 @@ PRELOADED = (
     *(f"pytest_rmqha.backends.containers.{name}" for name in ("stack", "docker.doctor", "docker.machine")),
     *("xdist.plugin", "xdist.looponfail", "allure_pytest.plugin", "pytest_rerunfailures", "pytest_timeout"),
     *("xdist.dsession", "xdist.remote", "pdb", "unittest"),  # pytest imports these when it is configured
+    "unittest.mock",
 )
 PLUGIN_FOLDERS = tuple(
     Path(path) / "docker/cli-plugins" for path in ("/usr/local/lib", "/usr/local/libexec", "/usr/lib", "/usr/libexec")

@@ -10,12 +10,18 @@ import gc
 import inspect
 import sys
 from importlib import metadata
+from pathlib import Path
 
+from pytest_rmqha.agreement.model import AgreementFile
+from pytest_rmqha.base.masking import public
+from pytest_rmqha.deployment import shipped
 from pytest_rmqha.report.html import rendering
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import digests, manifest
 from tests.plugin.bad_input import machine
 from tests.support.warm_command import import_shipped_suites
+
+SUPPORT_FOLDER = Path(__file__).parents[2] / "support"
 
 
 def set_shipped_suites_aside() -> None:
@@ -34,6 +40,14 @@ def remember_package_digest() -> None:
     """Hash the package once, because every session runs the code that this server has imported."""
     digests._compute_package_digest = functools.cache(digests._compute_package_digest)
     digests._compute_package_digest()
+
+
+def remember_source_digests() -> None:
+    """Mask and hash the shipped suites and the fakes. A digest depends only on the text of its file."""
+    digests.compute_source_digest = functools.cache(digests.compute_source_digest)
+    for folder in (shipped.suites_folder(), SUPPORT_FOLDER):
+        for file in folder.rglob("*.py"):
+            digests.compute_source_digest(file.read_bytes())
 
 
 class _CachedDistribution(metadata.PathDistribution):
@@ -60,8 +74,11 @@ def index_module_files() -> None:
 set_shipped_suites_aside()
 compile_templates()
 remember_package_digest()
+remember_source_digests()
 remember_installed_plugins()
 index_module_files()
 Manifest.model_rebuild()
+AgreementFile.model_rebuild()
+public._read_own_words()
 manifest.tool_versions()
 gc.collect()

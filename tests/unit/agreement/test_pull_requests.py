@@ -89,20 +89,34 @@ class Repository:
     def append(self, text):
         self.terms = append_draft(self.agreement, text)
 
-    def accept_draft(self):
+    def draft(self):
         baseline = read_baseline(self.folder, self.terms)
-        self.append(format_draft(baseline, compare(baseline)))
+        return format_draft(baseline, compare(baseline))
 
     def plan(self):
         return compare(read_baseline(self.folder, self.terms))
 
 
+@pytest.fixture(scope="module")
+def first_drafts():
+    """Provide the drafts that have been made, by the stack and its earlier changes. Most tests begin with the same."""
+    return {}
+
+
+@pytest.fixture(scope="module")
+def agreement_schema():
+    schema = build_schema(AgreementFile)
+    return jsonschema.validators.validator_for(schema)(schema)
+
+
 @pytest.fixture
-def adopt(tmp_path):
+def adopt(tmp_path, first_drafts):
     def adopt_gate(stack, *earlier_changes):
         repository = Repository(stack, tmp_path)
         repository.change(*earlier_changes)
-        repository.accept_draft()
+        if (stack, earlier_changes) not in first_drafts:
+            first_drafts[stack, earlier_changes] = repository.draft()
+        repository.append(first_drafts[stack, earlier_changes])
         return repository
 
     return adopt_gate
@@ -193,19 +207,20 @@ def test_harmless_change_passes(adopt, name):
 
 
 @pytest.mark.parametrize("name", HARMFUL)
-def test_harmful_change_fails_without_a_repair_until_its_draft_is_appended(adopt, name):
+def test_harmful_change_fails_without_a_repair_until_its_draft_is_appended(adopt, agreement_schema, name):
     stack, *changes = HARMFUL[name]
     repository = adopt(stack)
 
     repository.change(*changes)
 
-    items = repository.plan()
+    baseline = read_baseline(repository.folder, repository.terms)
+    items = compare(baseline)
     assert has_new(items)
     assert list_causes(items, "repaired") == set()
-    repository.accept_draft()
+    repository.append(format_draft(baseline, items))
     assert not has_new(repository.plan())
     entries = json.dumps(yaml.safe_load(repository.agreement.read_text()), default=str)
-    jsonschema.validate(json.loads(entries), build_schema(AgreementFile))
+    agreement_schema.validate(json.loads(entries))
 
 
 @pytest.mark.parametrize("name", BROKEN)

@@ -18,6 +18,7 @@ from pytest_rmqha.servers.services import ServerBalancer, ServerNode, ServerServ
 from pytest_rmqha.servers.ssh.ssh import SshConnection
 from pytest_rmqha.servers.units import SystemdManager
 from tests.support.doubles.fake_servers import install_program, make_broker
+from tests.support.doubles.fakes import FakeClock
 
 
 @pytest.fixture
@@ -202,7 +203,8 @@ def test_audit_tells_a_stop_that_hangs_from_a_stopped_program(server):
     assert cleaning.list_traces([server]) == ["the unfinished stop of rabbitmq on mq1"]
 
 
-def test_clean_up_waits_until_the_unit_has_ended_the_stop(server):
+def test_clean_up_waits_until_the_unit_has_ended_the_stop(server, monkeypatch):
+    FakeClock().install(monkeypatch)
     states = ["stop 42 7 S", "start 43 7 S"]
     server.ssh.answers["systemctl show"] = lambda *_command: states.pop(0)
 

@@ -43,8 +43,24 @@ IN_THE_LEASE = {
     "no message at risk": messages_were_at_risk(History(streams=(LOAD,), at_risk=0)),
 }
 IN_THE_QUEUE = {reason.name.lower(): reason for reason in GONE}
+ADDITIONS = [*IN_THE_TEST, *IN_THE_LEASE, *IN_THE_QUEUE]
 VARIANTS = {"as stored": 0.0, "ended by failures": 0.6}
 """The share of the tests that a further failure ends."""
+
+
+STRIDE = 10
+PARTS = ["sample", pytest.param("others", marks=pytest.mark.slow)]
+"""Each case makes the tests of a gate worse, one at a time. Its sample is every tenth, from an offset of its own."""
+
+
+def select_tests(tests, part, offset):
+    """Return the tests in one of the ``PARTS``, by their index."""
+    selected = {}
+    for index, test in enumerate(tests):
+        is_in_sample = index % STRIDE == offset % STRIDE
+        if is_in_sample == (part == "sample"):
+            selected[index] = test
+    return selected
 
 
 def read_variant(gate, variant):
@@ -80,7 +96,7 @@ def split(records, baseline, chance):
     shards = []
     for number in (1, 2):
         own = [record for record, its in zip(records, numbers, strict=True) if its == number]
-        others = [record for record in records if record not in own]
+        others = [record for record, its in zip(records, numbers, strict=True) if its != number]
         left_out = [Deselected(record.nodeid, record.ids, "in another shard", code="shard") for record in others]
         shards.append(make_manifest(own, baseline, left_out=left_out, shard=Shard(number, 2), run=f"shard {number}"))
     return shards
@@ -93,11 +109,24 @@ def passes_in_any_way(records, baseline, chance):
     return passes_in_shards or any(assess(run).exit_code == SAFE for run in whole_runs)
 
 
+@pytest.fixture(scope="module")
+def replay_all():
+    """Provide a function that returns the records of a gate. Most tests are the same in each case, and run once."""
+    records = {}
+
+    def replay_once(test):
+        if repr(test) not in records:
+            records[repr(test)] = replay(test)
+        return records[repr(test)]
+
+    return lambda tests: [replay_once(test) for test in tests]
+
+
 @pytest.fixture(params=list(zip(GATES, VARIANTS, strict=True)), ids=" ".join, scope="module")
-def adopted(request, tmp_path_factory):
+def adopted(request, tmp_path_factory, replay_all):
     """Return the names of a gate and of a variant, and the baseline with their draft."""
     gate, variant = request.param
-    records = [replay(test) for test in read_variant(gate, variant)]
+    records = replay_all(read_variant(gate, variant))
     draft = draft_run(assess(make_manifest(records, read_baseline())))
     terms = append_draft(tmp_path_factory.mktemp("adopted") / "agreement.yaml", draft)
     return gate, variant, replace(read_baseline(), entries=terms.known_failures, made_for=terms.made_for)
@@ -105,12 +134,12 @@ def adopted(request, tmp_path_factory):
 
 @pytest.mark.parametrize("gate", GATES)
 @pytest.mark.parametrize("seed", SEEDS)
-def test_unchanged_stack_passes_either_draft_as_a_whole_and_in_shards(adopted, gate, seed):
+def test_unchanged_stack_passes_either_draft_as_a_whole_and_in_shards(adopted, replay_all, gate, seed):
     _, variant, baseline = adopted
     chance = random.Random(seed)
     tests = read_variant(gate, variant)
     move_waits(tests, chance)
-    records = [replay(test) for test in tests]
+    records = replay_all(tests)
     shards = split(records, baseline, chance)
 
     assert assess(make_manifest(records, baseline)).exit_code == SAFE
@@ -118,17 +147,18 @@ def test_unchanged_stack_passes_either_draft_as_a_whole_and_in_shards(adopted, g
     assert assess(merge(shards, "merged")).exit_code == SAFE
 
 
-@pytest.mark.parametrize("addition", [*IN_THE_TEST, *IN_THE_LEASE, *IN_THE_QUEUE])
-def test_nothing_that_no_entry_covers_exits_with_0(adopted, addition):
+@pytest.mark.parametrize("part", PARTS)
+@pytest.mark.parametrize("addition", ADDITIONS)
+def test_nothing_that_no_entry_covers_exits_with_0(adopted, replay_all, addition, part):
     gate, variant, baseline = adopted
     chance = random.Random(f"{gate} {addition}")
     tests = read_variant(gate, variant)
     move_waits(tests, chance)
-    records = [replay(test) for test in tests]
+    records = replay_all(tests)
     assert assess(make_manifest(records, baseline)).exit_code == SAFE
 
     passing = []
-    for index, test in enumerate(tests):
+    for index, test in select_tests(tests, part, offset=ADDITIONS.index(addition)).items():
         if addition in IN_THE_TEST:
             test.steps.append(IN_THE_TEST[addition])
         elif addition in IN_THE_LEASE:
@@ -151,20 +181,24 @@ WAITS_BEYOND_THE_SLOW_CHECK = {
 }
 
 
-@pytest.mark.parametrize("wait", WAITS_BEYOND_THE_SLOW_CHECK.values(), ids=WAITS_BEYOND_THE_SLOW_CHECK)
-def test_no_wait_that_the_slow_check_does_not_explain_exits_with_0(adopted, wait):
+@pytest.mark.parametrize("part", PARTS)
+@pytest.mark.parametrize("wait", WAITS_BEYOND_THE_SLOW_CHECK)
+def test_no_wait_that_the_slow_check_does_not_explain_exits_with_0(adopted, replay_all, wait, part):
     gate, variant, baseline = adopted
     chance = random.Random(gate)
     tests = read_variant(gate, variant)
-    records = [replay(test) for test in tests]
+    records = replay_all(tests)
     with_effect = {entry.key.scenario for entry in baseline.entries if entry.key.check == WAITS}
 
+    exempt = with_effect | SLOWER_TIMERS
+    assert sum(test.scenario not in exempt for test in tests) > 10
+
     results = {}
-    for index, test in enumerate(tests):
-        if test.scenario not in with_effect | SLOWER_TIMERS:
-            test.steps.append(wait)
+    for index, test in select_tests(tests, part, offset=list(WAITS_BEYOND_THE_SLOW_CHECK).index(wait)).items():
+        if test.scenario not in exempt:
+            test.steps.append(WAITS_BEYOND_THE_SLOW_CHECK[wait])
             worse = [*records[:index], replay(test), *records[index + 1 :]]
             results[test.name] = passes_in_any_way(worse, baseline, chance)
 
-    assert len(results) > 10
+    assert results
     assert [name for name, has_passed in results.items() if has_passed] == []

@@ -26,13 +26,22 @@ def read_revision(folder):
     return Revision(Configuration.of_deployment(load_deployment(folder)), Series("3.13"))
 
 
+@pytest.fixture(scope="module")
+def unchanged(tmp_path_factory):
+    return read_revision(write_pair(tmp_path_factory.mktemp("unchanged"), [], FILES))
+
+
 @pytest.fixture
-def compare(tmp_path):
+def compare(tmp_path, unchanged):
     """Return a function that returns the losses between two variants of a stack."""
 
+    def read_variant(name, changes, files):
+        if not changes and files is FILES:
+            return unchanged
+        return read_revision(write_pair(tmp_path / name, changes, files))
+
     def list_between(deployed, tested, files=FILES):
-        before = read_revision(write_pair(tmp_path / "deployed", deployed, files))
-        return list_losses(before, read_revision(write_pair(tmp_path / "tested", tested, files)))
+        return list_losses(read_variant("deployed", deployed, files), read_variant("tested", tested, files))
 
     return list_between
 

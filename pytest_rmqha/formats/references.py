@@ -156,7 +156,12 @@ def _strip_script_arguments(line: str) -> str:
 
 def resolve_path(file: ConfigFile, name: str) -> str:
     """Resolve a path relative to the file's folder in the container."""
-    folder = posixpath.dirname(file.target)
+    return _resolve_beside(file.target, name)
+
+
+@lru_cache(maxsize=1024)
+def _resolve_beside(target: str, name: str) -> str:
+    folder = posixpath.dirname(target)
     return posixpath.normpath(posixpath.join(folder, name))
 
 

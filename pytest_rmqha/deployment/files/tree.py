@@ -78,8 +78,9 @@ class Tree:
         folders: set[str] = set()
         for layer in self.layers:
             for name in layer:
-                folders.update(parent.as_posix() for parent in PurePosixPath(name).parents)
-        return folders - {"."}
+                parts = name.split("/")
+                folders.update("/".join(parts[:end]) for end in range(1, len(parts)))
+        return folders
 
     def at(self, target: str) -> Path | None:
         """Return the file for an absolute container path."""

@@ -394,6 +394,8 @@ class Section:
         """Return every line that starts with ``key``, inherited ones first."""
         inherited = self.inherits.find_all(*key) if self.inherits else []
         candidates = self._lines_by_start.get(key[:2], ()) if key else self.lines
+        if not candidates:
+            return inherited
         own = [Directive(line.number, line.words) for line in candidates if line.starts_with(*key)]
         return inherited + own
 

@@ -106,18 +106,19 @@ def list_folder(folder: Path) -> Listing:
     listing = Listing(folder)
     links = []
     entry_count = 0
-    for parent, subfolders, files in os.walk(folder):
-        subfolders[:] = [name for name in _sort_visible(subfolders) if not is_report(Path(parent, name))]
+    for parent, subfolders, files in _walk_folders(folder):
+        subfolders[:] = [name for name in _sort_visible(subfolders) if not is_report(parent / name)]
+        prefix = "".join(f"{part}/" for part in parent.parts[len(folder.parts) :])
         for name in subfolders + _sort_visible(files):
-            path = Path(parent, name)
+            path = parent / name
             entry_count += 1
             with contextlib.suppress(OSError):  # a folder may be listable but not searchable
                 if path.is_symlink():
                     links.append(path)
                 elif path.is_dir() and not os.access(path, os.R_OK | os.X_OK):
-                    listing.closed.append(path.relative_to(folder).as_posix())
+                    listing.closed.append(prefix + name)
                 elif path.is_file():
-                    listing.files[path.relative_to(folder).as_posix()] = path
+                    listing.files[prefix + name] = path
         if entry_count > MAX_ENTRIES:
             remedy = "name a folder that holds only the servers' configuration"
             raise UserInputError(f"deployment {folder}", f"more than {MAX_ENTRIES} files", "a smaller folder", remedy)
@@ -125,6 +126,12 @@ def list_folder(folder: Path) -> Listing:
     for link in links:
         _add_link(listing, link)
     return listing
+
+
+def _walk_folders(folder: Path) -> Iterator[tuple[Path, list[str], list[str]]]:
+    """Do as ``os.walk``, but yield each folder as a path, so that it is not parsed again for each of its entries."""
+    for parent, subfolders, files in os.walk(folder):
+        yield Path(parent), subfolders, files
 
 
 def _sort_visible(names: Iterable[str]) -> list[str]:
@@ -151,10 +158,10 @@ def _add_link(listing: Listing, link: Path) -> None:
 def list_near_top(folder: Path) -> Iterator[Path]:
     """Yield the files near the top of a folder that may hold a whole application."""
     entry_count = 0
-    for parent, subfolders, names in os.walk(folder):
-        depth = len(Path(parent).relative_to(folder).parts)
+    for parent, subfolders, names in _walk_folders(folder):
+        depth = len(parent.parts) - len(folder.parts)
         if depth < NEAR_TOP_DEPTH:
-            subfolders[:] = [name for name in _sort_visible(subfolders) if is_searched(Path(parent, name))]
+            subfolders[:] = [name for name in _sort_visible(subfolders) if is_searched(parent / name)]
         else:
             subfolders.clear()
 
@@ -162,7 +169,7 @@ def list_near_top(folder: Path) -> Iterator[Path]:
         if entry_count > NEAR_TOP_ENTRIES:
             return
         for name in sorted(names):
-            path = Path(parent, name)
+            path = parent / name
             if os.access(path, os.R_OK) and path.is_file():
                 yield path
 
@@ -189,10 +196,10 @@ def _is_nested_repository(path: Path) -> bool:
 
 
 def _walk(folder: Path) -> Iterator[Path]:
-    for parent, subfolders, names in os.walk(folder):
-        subfolders[:] = sorted(name for name in subfolders if is_searched(Path(parent, name)))
+    for parent, subfolders, names in _walk_folders(folder):
+        subfolders[:] = sorted(name for name in subfolders if is_searched(parent / name))
         for name in sorted(names):
-            yield Path(parent, name)
+            yield parent / name
 
 
 def _walk_repository(folder: Path, git_files: Sequence[Path]) -> Iterator[Path]:

@@ -2,9 +2,12 @@
 
 import sys
 
+import pytest
+
 from tests.sabotage.ending import run_to_completion
 
 
+@pytest.mark.slow
 def test_promise_notices_a_lost_message_and_a_skipped_fault(kept_stack, pytestconfig, tmp_path):
     command = [sys.executable, "-m", "scripts.audit", "quick", f"--folder={tmp_path}", f"--rmq-reuse={kept_stack}"]
 

@@ -14,6 +14,7 @@ import pytest
 from tests.plugin import without_engine
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD
+from tests.support.features import has_command
 
 POSITION = re.compile(r"<<([\w ]+)>>")
 """Matches ``<<name of a position>>``, which is replaced by a marker."""
@@ -222,7 +223,7 @@ def run_commands(folder: Path) -> dict[str, str]:
         outputs[command] = result.text
         return result.out
 
-    printed = {command: run(command) for command in COMMANDS}
+    printed = {command: run(command) for command in COMMANDS if has_command(command)}
     (folder / "plan.json").write_text(printed[JSON_PLAN])
     (manifest,) = folder.glob("reports/*/manifest.json")
     for report in REPORTS:

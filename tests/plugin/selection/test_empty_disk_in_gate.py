@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.plugin.bad_input import machine
+from tests.support.features import of_feature
 
 ROOT = Path(__file__).parents[3]
 PLANNED_PROMISE = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *scenario;", re.MULTILINE)
@@ -21,7 +22,7 @@ FIVE_HOSTS = "--rmq-deployment=examples/five-hosts"
     [
         ([FIVE_HOSTS, "--rmq-version=4.0"], True),
         ([FIVE_HOSTS, "--rmq-version=4.3"], False),
-        ([FIVE_HOSTS, "--rmq-version=3.13", "--rmq-upgrade-first", "--rmq-upgrade-to=4.0"], False),
+        of_feature("upgrade", [FIVE_HOSTS, "--rmq-version=3.13", "--rmq-upgrade-first", "--rmq-upgrade-to=4.0"], False),
         (["--rmq-topology=3node", "--rmq-version=4.0"], False),
     ],
 )

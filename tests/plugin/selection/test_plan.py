@@ -11,6 +11,7 @@ import pytest
 from tests.mutation.edits import Replaced
 from tests.mutation.mutant import write_reference
 from tests.plugin.conftest import HEAD, Session, in_session
+from tests.support.features import of_feature
 from tests.support.manifests import manifest, scenario
 
 SCENARIOS = """
@@ -87,7 +88,8 @@ def test_plan_predicts_no_value_that_is_read_from_the_users_stack(session: Sessi
     ("options", "message"),
     [
         (["--rmq-version=3.13", "--rmq-store=khepri"], "ERROR: --rmq-store: got khepri with RabbitMQ 3.13*"),
-        (
+        of_feature(
+            "upgrade",
             ["--rmq-version=4.1", "--rmq-upgrade-to=4.0"],
             "ERROR: --rmq-upgrade-to: got 4.0, from 4.1; expected 4.2 or 4.3*",
         ),
@@ -106,14 +108,6 @@ UPGRADE = """
 @pytest.mark.rmq_requires("upgrade")
 def test_upgrade(): holds()
 """
-
-
-def test_upgrade_is_planned_when_a_target_version_is_given(session: Session) -> None:
-    left_out = "deselected R9: requires --rmq-upgrade-to"
-    session(UPGRADE, "--rmq-plan", "-v", "--rmq-version=4.2").stdout.fnmatch_lines([left_out])
-
-    result = session(UPGRADE, "--rmq-plan", "-v", "--rmq-version=4.2", "--rmq-upgrade-to=rabbitmq:4.3-management")
-    result.stdout.fnmatch_lines(["  1 R9  scenario; *"])
 
 
 def test_tests_and_deselections_are_listed_only_when_verbose(session):

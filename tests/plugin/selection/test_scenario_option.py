@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
+from tests.support.features import of_feature
 
 BODY = f"""
 {REQUIRE_NO_PROMISES}
@@ -75,7 +76,11 @@ def test_resume_runs_the_remaining_scenarios(session, pytester):
     ("arguments", "reason"),
     [
         (["--rmq-scenario=N1,r9"], "requires --rmq-upgrade-to"),
-        (["--rmq-topology=1node", "--rmq-version=4.2", "--rmq-upgrade-to=4.3"], "requires at least 3 brokers*"),
+        of_feature(
+            "upgrade",
+            ["--rmq-topology=1node", "--rmq-version=4.2", "--rmq-upgrade-to=4.3"],
+            "requires at least 3 brokers*",
+        ),
     ],
 )
 def test_plan_names_a_requested_scenario_that_will_not_run(session, pytester, arguments, reason):

@@ -168,3 +168,10 @@ def test_plan_without_a_blocker_leaves_the_verdict_open(plan):
 
     assert "Expected verdict: unknown until a run." in text
     assert "upgrade blocker" not in text
+
+
+def test_refusal_names_the_option_as_it_was_typed(plan):
+    result = plan("shop --to 3.13")
+
+    assert result.code == pytest.ExitCode.USAGE_ERROR
+    assert result.err.startswith("rmqha upgrade: --to: got 3.13")

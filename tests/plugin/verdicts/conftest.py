@@ -12,8 +12,10 @@ from tests.support.upgrades import write_cluster
 SUITE = f"""{HEAD}
 import os, pathlib, shutil, signal
 {REQUIRE_NO_PROMISES}
-from pytest_rmqha.upgrade import plugin as upgrade
-upgrade.deselect = lambda item, reason: None  # lets it serve as the rehearsal, on a stack that is not upgraded
+from pytest_rmqha.features import FEATURES
+if "upgrade" in FEATURES:  # lets the test serve as the rehearsal, on a stack that is not upgraded
+    from pytest_rmqha.upgrade import plugin as upgrade
+    upgrade.deselect = lambda item, reason: None
 
 @pytest.mark.rmq_scenario("R9")
 def test_one(request):

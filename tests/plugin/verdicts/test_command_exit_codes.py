@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
+from tests.support.features import has_command, of_commands
 
 SEED = 20_611
 COMMANDS = (
@@ -49,7 +50,7 @@ def has_tested_shop(folder: Path) -> bool:
 
 def draw_command(draw: random.Random, mistake: str) -> list[str]:
     """Return a command with the mistake at any place after its name. An option gets an empty value, or none."""
-    words = draw.choice(COMMANDS).split()
+    words = draw.choice(list(filter(has_command, COMMANDS))).split()
     inserted = [mistake]
     if mistake in OPTIONS_WITH_VALUES:
         inserted = draw.choice([[mistake], [mistake, ""], [f"{mistake}="]])
@@ -72,7 +73,7 @@ def test_mistaken_command_exits_with_0_only_if_it_tested_the_deployment(rmqha, t
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["verify shop --version v3.13", "upgrade shop --to 4.3.x"])
+@pytest.mark.parametrize("command", of_commands(["verify shop --version v3.13", "upgrade shop --to 4.3.x"]))
 def test_passed_run_exits_with_0(rmqha, tmp_path, command):
     result = rmqha(command.split())
 
@@ -83,27 +84,29 @@ def test_passed_run_exits_with_0(rmqha, tmp_path, command):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "variables", "code"),
-    [
-        ("verify shop --co", {}, SAFE),
-        ("verify shop", {"RMQ_PLAN": "1"}, SAFE),
-        ("accept --help", {}, SAFE),
-        ("verify --fixtures", {}, SAFE),
-        ("verify shop --fixtures-per-test", {}, SAFE),
-        ("verify --markers", {}, SAFE),
-        ("verify shop", {"PYTEST_ADDOPTS": "--fixtures"}, NOTHING_RAN),
-        ("verify shop", {"PYTEST_ADDOPTS": "--markers"}, NOTHING_RAN),
-        ("verify shop --plan -V", {}, NOTHING_RAN),
-        ("verify shop", {"PYTEST_ADDOPTS": "--co"}, NOTHING_RAN),
-        ("verify shop --setup-only", {}, NO_VERDICT),
-        ("verify shop --version", {}, WRONG_USE),
-        ("verify --reports shop", {}, WRONG_USE),
-        ("verify", {"RMQ_DEPLOYMENT": ""}, WRONG_USE),
-        ("--version 4.3 verify shop", {}, 2),
-        ("verify shop", {"PLANTED": "broken()"}, UNSAFE),
-        ("verify shop", {"PLANTED": "os.kill(os.getpid(), signal.SIGTERM)"}, INTERRUPTED),
-        ("verify shop", {"PLANTED": "pytest.exit('enough', returncode=0)"}, NO_VERDICT),
-        ("verify shop", {"PLANTED": "shutil.rmtree('reports'); pathlib.Path('reports').touch()"}, NO_VERDICT),
-    ],
+    of_commands(
+        [
+            ("verify shop --co", {}, SAFE),
+            ("verify shop", {"RMQ_PLAN": "1"}, SAFE),
+            ("accept --help", {}, SAFE),
+            ("verify --fixtures", {}, SAFE),
+            ("verify shop --fixtures-per-test", {}, SAFE),
+            ("verify --markers", {}, SAFE),
+            ("verify shop", {"PYTEST_ADDOPTS": "--fixtures"}, NOTHING_RAN),
+            ("verify shop", {"PYTEST_ADDOPTS": "--markers"}, NOTHING_RAN),
+            ("verify shop --plan -V", {}, NOTHING_RAN),
+            ("verify shop", {"PYTEST_ADDOPTS": "--co"}, NOTHING_RAN),
+            ("verify shop --setup-only", {}, NO_VERDICT),
+            ("verify shop --version", {}, WRONG_USE),
+            ("verify --reports shop", {}, WRONG_USE),
+            ("verify", {"RMQ_DEPLOYMENT": ""}, WRONG_USE),
+            ("--version 4.3 verify shop", {}, 2),
+            ("verify shop", {"PLANTED": "broken()"}, UNSAFE),
+            ("verify shop", {"PLANTED": "os.kill(os.getpid(), signal.SIGTERM)"}, INTERRUPTED),
+            ("verify shop", {"PLANTED": "pytest.exit('enough', returncode=0)"}, NO_VERDICT),
+            ("verify shop", {"PLANTED": "shutil.rmtree('reports'); pathlib.Path('reports').touch()"}, NO_VERDICT),
+        ]
+    ),
 )
 def test_exit_code_reflects_the_result(rmqha, command, variables, code):
     result = rmqha(command.split(), **variables)

@@ -169,13 +169,6 @@ def test_refusal_as_json_has_no_verdict(rmqha, mistake):
     assert result.err.splitlines()[-1].startswith("rmqha verify: ")
 
 
-def test_refusal_names_the_option_as_it_was_typed(rmqha):
-    result = rmqha(["upgrade", "shop", "--to", "3.13", "--plan"])
-
-    assert result.code == WRONG_USE
-    assert result.err.startswith("rmqha upgrade: --to: got 3.13")
-
-
 @pytest.mark.slow
 def test_series_is_called_assumed_if_the_operator_chooses_the_image(tmp_path):
     resource = "apiVersion: rabbitmq.com/v1beta1\nkind: RabbitmqCluster\nmetadata: {name: bus}\nspec: {replicas: 3}\n"

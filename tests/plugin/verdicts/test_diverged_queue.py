@@ -10,6 +10,7 @@ from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.workload import load
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
+from tests.support.features import needs_feature
 
 STRATEGY = "rabbitmq.partition-strategy"
 BODY = """
@@ -98,6 +99,7 @@ def test_setting_that_fails_another_check_is_not_blamed_for_that_loss(run):
     assert "rabbitmq.conf" not in format_final_lines(assess(manifest))[-1]
 
 
+@needs_feature("fix")
 def test_fix_tries_no_edit_for_that_loss(run):
     from pytest_rmqha.fix.command.runs import read_trial  # the rest of this file needs no feature
 

@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from tests.plugin.bad_input import machine
+from tests.support.features import of_commands, of_feature
 from tests.support.inputs.small_deployments import MINORITY, write_deployment, write_files
 
 MIRRORS = "definitions.mirrored-queues"
@@ -71,7 +72,10 @@ def test_stated_release_with_a_known_loss_is_not_safe(tmp_path, verify, version,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("target", "verdict"), [("4.0.5", "NOT SAFE"), ("4.0.7", "unknown until a run")])
+@pytest.mark.parametrize(
+    ("target", "verdict"),
+    [of_feature("upgrade", "4.0.5", "NOT SAFE"), of_feature("upgrade", "4.0.7", "unknown until a run")],
+)
 def test_upgrade_is_judged_by_the_patch_release_of_its_target(tmp_path, target, verdict):
     stack = write_stack(tmp_path, "3.13.7")
 
@@ -91,7 +95,7 @@ def test_defect_fails_a_run_of_another_scenario_and_names_its_line(tmp_path, ver
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["verify", "fix"])
+@pytest.mark.parametrize("command", of_commands(["verify", "fix"]))
 def test_drafted_deviation_accepts_the_defect_once_it_is_filled_in(tmp_path, verify, command):
     stack = write_stack(tmp_path, "3.13.7", mirrored=True)
     plan = machine.run("rmqha", [command, str(stack), "--plan"], tmp_path, {})

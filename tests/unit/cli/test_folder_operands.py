@@ -14,6 +14,7 @@ from pytest_rmqha.deployment.files.folder import compute_digests
 from pytest_rmqha.settings.exported import MARKER
 from pytest_rmqha.settings.inputs import forget_deployments
 from tests.support.doubles.fake_preflight import engine as engine
+from tests.support.features import of_commands
 from tests.support.inputs.fix_folders import EXAMPLES
 from tests.support.inputs.read_folders import read_valid_files
 
@@ -47,7 +48,7 @@ def read_settings(monkeypatch):
     return read
 
 
-@pytest.mark.parametrize("command", ["verify mine", "upgrade mine --to 4.3"])
+@pytest.mark.parametrize("command", of_commands(["verify mine", "upgrade mine --to 4.3"]))
 def test_exported_folder_is_taken_as_a_configuration_of_its_series(command, read_settings, exported_folder, capsys):
     settings = read_settings(f"{command} --plan")
 
@@ -117,23 +118,10 @@ def test_damaged_marker_is_refused(content, exported_folder, read_settings, caps
     assert read_settings("verify mine --plan --version=4.3").version == "4.3"
 
 
-@pytest.mark.slow
-def test_unmarked_folder_is_a_deployment_whose_refusal_mentions_config(read_settings, exported_folder, capsys):
+def test_unmarked_folder_is_a_deployment(read_settings, exported_folder):
     (exported_folder / MARKER).unlink()
 
     assert read_settings("verify mine --plan").deployment == exported_folder
-    assert cli.main(["fix", "mine", "--plan"]) == 4
-    assert capsys.readouterr().err.endswith("name the folder with --config instead.\n")
-    assert cli.main(["fix", "--config", "mine", "--plan"]) == 0
-
-
-@pytest.mark.parametrize(("name", "is_mentioned"), [("haproxy.cfg", True), ("notes.txt", False)])
-def test_refusal_mentions_config_only_if_that_would_accept_the_folder(name, is_mentioned, capsys):
-    Path("partial").mkdir()
-    Path("partial", name).write_text("global\n")
-
-    assert cli.main(["fix", "partial", "--plan"]) == 4
-    assert ("with --config instead" in capsys.readouterr().err) == is_mentioned
 
 
 def test_init_writes_nothing_into_an_exported_folder(exported_folder, capsys):

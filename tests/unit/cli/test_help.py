@@ -8,6 +8,7 @@ from pytest_rmqha import cli
 from pytest_rmqha.cli import index
 from pytest_rmqha.cli.command_line import parse_command_line
 from pytest_rmqha.cli.examples import EXAMPLES
+from tests.support.features import of_commands, of_feature
 
 ALL_EXAMPLES = [example for examples in EXAMPLES.values() for example in examples]
 
@@ -28,9 +29,9 @@ def test_help_shows_examples_before_the_options(command, capsys):
     assert "has no effect" not in text
 
 
-@pytest.mark.parametrize("example", ALL_EXAMPLES)
+@pytest.mark.parametrize("example", of_commands(example.removeprefix("rmqha ") for example in ALL_EXAMPLES))
 def test_example_is_accepted_by_its_command(example):
-    _, command, *words = shlex.split(example)
+    command, *words = shlex.split(example)
     if command == "run":
         words = parse_command_line("rmqha run", words).other_words
 
@@ -49,7 +50,7 @@ def test_common_options_come_first(capsys):
     ("word", "advice"),
     [
         ("verfy", "Did you mean 'rmqha verify'?"),
-        ("FIX", "Did you mean 'rmqha fix'?"),
+        of_feature("fix", "FIX", "Did you mean 'rmqha fix'?"),
         ("my shop", "To test that deployment, run: rmqha verify 'my shop'"),
         ("xyzzy", "'rmqha --help' lists the commands."),
     ],

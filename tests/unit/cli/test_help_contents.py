@@ -10,6 +10,7 @@ from pytest_rmqha.cli import index
 from pytest_rmqha.cli.commands import verify
 from pytest_rmqha.settings.options import OPTIONS
 from pytest_rmqha.settings.settings import CONSENT
+from tests.support.features import of_commands
 
 RUN_COMMANDS = ("verify", "fix", "upgrade", "accept")
 SCREEN_COLUMNS = 80
@@ -26,7 +27,7 @@ def list_options(text):
     return re.findall(r"^  (-[\w-]+)", text, re.MULTILINE)
 
 
-@pytest.mark.parametrize("command", RUN_COMMANDS)
+@pytest.mark.parametrize("command", of_commands(RUN_COMMANDS))
 def test_help_fits_one_screen_and_leads_to_the_rest(command, capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", str(SCREEN_COLUMNS))
 
@@ -36,7 +37,7 @@ def test_help_fits_one_screen_and_leads_to_the_rest(command, capsys, monkeypatch
     assert {"--plan", "--json", "--help-all"} <= set(list_options(text))
 
 
-@pytest.mark.parametrize("command", RUN_COMMANDS)
+@pytest.mark.parametrize("command", of_commands(RUN_COMMANDS))
 def test_full_help_lists_each_option_once(command, capsys):
     declared = index.build_help_parser(command)._actions
 
@@ -47,7 +48,9 @@ def test_full_help_lists_each_option_once(command, capsys):
     )
 
 
-@pytest.mark.parametrize("command", ["fix --help-all", "accept --help-all", "up -h", "images -h", "config check -h"])
+@pytest.mark.parametrize(
+    "command", of_commands(["fix --help-all", "accept --help-all", "up -h", "images -h", "config check -h"])
+)
 def test_help_uses_only_the_short_spelling(command, capsys):
     assert "--rmq-" not in read_help(capsys, *command.split())
 
@@ -63,7 +66,8 @@ def test_help_names_the_options_that_no_variable_sets(capsys):
 
 
 @pytest.mark.parametrize(
-    "command", ["verify", "fix", "upgrade", "shrink", "images", "config check", "run", "up", "down", "clean"]
+    "command",
+    of_commands(["verify", "fix", "upgrade", "shrink", "images", "config check", "run", "up", "down", "clean"]),
 )
 def test_help_says_that_the_command_needs_docker(command, capsys):
     text = read_help(capsys, *command.split(), "--help")
@@ -75,5 +79,5 @@ def test_completion_offers_the_options_that_the_short_help_omits(capsys):
     assert cli.main(["completion", "bash"]) == 0
 
     script = capsys.readouterr().out
-    for option in (*(option.short for option in OPTIONS), "--install-engine", "--rounds", "--help-all"):
+    for option in (*(option.short for option in OPTIONS), "--install-engine", "--help-all"):
         assert option in script

@@ -11,6 +11,7 @@ from pytest_rmqha import cli
 from pytest_rmqha.cli import index
 from pytest_rmqha.cli.commands import run, verify
 from pytest_rmqha.settings.options import OPTIONS
+from tests.support.features import of_commands
 
 RUN_COMMANDS = ("verify", "fix", "upgrade", "accept")
 
@@ -58,28 +59,30 @@ def assert_refused(command_line, capsys):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("command_line", "suggestion"),
-    [
-        ("verify shop --scenaro G4", "--scenario"),
-        ("verify --scenaro=G4 shop --plan", "--scenario"),
-        ("verify --rmq-scenaro G4 --co", "--scenario"),
-        ("verify shop --jsn", "--json"),
-        ("verify shop --maxfial=1", "--maxfail"),
-        ("verify shop -plan", "--plan"),
-        ("upgrade shop --too 4.3", "--to"),
-        ("upgrade shop --to 4.3 --vai 4.2", "--via"),
-        ("accept --confrim live shop", "--confirm"),
-        ("fix shop --wirte", "--write"),
-        ("shrink --profil=gate schedule.yaml", "--profile"),
-        ("shrink schedule.yaml --profil=gate", "--profile"),
-        ("run --scenaro G4", "--scenario"),
-        ("run shop --scenaro G4", "--scenario"),
-        ("collect mq1 --intoo site", "--into"),
-        ("report merge first --inot all", "--into"),
-        ("config check shop --verison 4.3", "--version"),
-        ("up --Store khepri", "--store"),
-        ("clean -all", "--all"),
-        ("--verison", "--version"),
-    ],
+    of_commands(
+        [
+            ("verify shop --scenaro G4", "--scenario"),
+            ("verify --scenaro=G4 shop --plan", "--scenario"),
+            ("verify --rmq-scenaro G4 --co", "--scenario"),
+            ("verify shop --jsn", "--json"),
+            ("verify shop --maxfial=1", "--maxfail"),
+            ("verify shop -plan", "--plan"),
+            ("upgrade shop --too 4.3", "--to"),
+            ("upgrade shop --to 4.3 --vai 4.2", "--via"),
+            ("accept --confrim live shop", "--confirm"),
+            ("fix shop --wirte", "--write"),
+            ("shrink --profil=gate schedule.yaml", "--profile"),
+            ("shrink schedule.yaml --profil=gate", "--profile"),
+            ("run --scenaro G4", "--scenario"),
+            ("run shop --scenaro G4", "--scenario"),
+            ("collect mq1 --intoo site", "--into"),
+            ("report merge first --inot all", "--into"),
+            ("config check shop --verison 4.3", "--version"),
+            ("up --Store khepri", "--store"),
+            ("clean -all", "--all"),
+            ("--verison", "--version"),
+        ]
+    ),
 )
 def test_misspelt_option_gets_a_suggestion(command_line, suggestion, capsys):
     assert assert_refused(command_line, capsys).endswith(f"To do: write {suggestion}.")
@@ -87,11 +90,13 @@ def test_misspelt_option_gets_a_suggestion(command_line, suggestion, capsys):
 
 @pytest.mark.parametrize(
     ("command_line", "advice"),
-    [
-        ("doctor --xyzzy", "see 'rmqha doctor --help'"),
-        ("shrink --version=4.3 schedule.yaml", "write the options after it"),
-        ("init my stack", "put a path with spaces in quotes"),
-    ],
+    of_commands(
+        [
+            ("doctor --xyzzy", "see 'rmqha doctor --help'"),
+            ("shrink --version=4.3 schedule.yaml", "write the options after it"),
+            ("init my stack", "put a path with spaces in quotes"),
+        ]
+    ),
 )
 def test_other_stray_word_gets_advice(command_line, advice, capsys):
     assert advice in assert_refused(command_line, capsys)
@@ -107,25 +112,29 @@ def test_abbreviated_option_is_still_accepted(folder):
 
 @pytest.mark.parametrize(
     "command_line",
-    [
-        *(f"{command} ''" for command in ("verify", "fix", "accept", "shrink", "init", "up", "down", "images")),
-        *(f"report {action} ''" for action in ("verdict", "matrix", "summary", "annotations", "allure")),
-        "upgrade '' --to 4.3",
-        "init ' '",
-        "config export ''",
-        "config check ''",
-        "collect '' --into site",
-        "report compare first ''",
-        "report merge first '' --into all",
-        *list_commands_with_an_empty_option(),
-    ],
+    of_commands(
+        [
+            *(f"{command} ''" for command in ("verify", "fix", "accept", "shrink", "init", "up", "down", "images")),
+            *(f"report {action} ''" for action in ("verdict", "matrix", "summary", "annotations", "allure")),
+            "upgrade '' --to 4.3",
+            "init ' '",
+            "config export ''",
+            "config check ''",
+            "collect '' --into site",
+            "report compare first ''",
+            "report merge first '' --into all",
+            *list_commands_with_an_empty_option(),
+        ]
+    ),
 )
 def test_empty_value_is_refused_and_nothing_is_written(command_line, folder, capsys):
     assert ": got an empty value; expected a value." in assert_refused(command_line, capsys)
     assert [path.name for path in folder.rglob("*")] == ["shop"]
 
 
-@pytest.mark.parametrize("command_line", ["fix shop --wirte", "upgrade shop --to ''", "accept ''", "verify -plan"])
+@pytest.mark.parametrize(
+    "command_line", of_commands(["fix shop --wirte", "upgrade shop --to ''", "accept ''", "verify -plan"])
+)
 def test_refused_command_prints_only_its_exit_code_and_the_reason_as_json(command_line, capsys):
     assert cli.main([*shlex.split(command_line), "--json"]) == 4
     document = json.loads(capsys.readouterr().out)

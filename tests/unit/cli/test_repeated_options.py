@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import shlex
 
 import pytest
 
@@ -11,6 +10,7 @@ from pytest_rmqha.cli import index
 from pytest_rmqha.cli.commands import verify
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.options import OPTIONS
+from tests.support.features import of_commands, of_feature
 
 LISTS = {"--via", *(option.short for option in OPTIONS if option.is_repeatable)}
 
@@ -54,12 +54,14 @@ def test_every_option_refuses_a_second_value(command, capsys):
 
 @pytest.mark.parametrize(
     "words",
-    [
-        "verify --version 4.2 --rmq-version=4.3",
-        "upgrade --upgrade-to 4.2 --to 4.3",
-        "accept 4.2 --servers 4.3",
-        "shrink 4.2 --replay 4.3",
-    ],
+    of_commands(
+        [
+            "verify --version 4.2 --rmq-version=4.3",
+            "upgrade --upgrade-to 4.2 --to 4.3",
+            "accept 4.2 --servers 4.3",
+            "shrink 4.2 --replay 4.3",
+        ]
+    ),
 )
 def test_two_spellings_of_an_option_count_as_one(words, capsys):
     assert cli.main([*words.split(), "--plan"]) == 4
@@ -87,16 +89,14 @@ def test_added_options_are_defaults_for_the_typed_ones(monkeypatch):
         verify.parse_settings([])
 
 
-@pytest.mark.parametrize(("options", "variable", "minutes"), [("", "", 15), ("--shrink 5", "", 5), ("", "7", 7)])
-def test_default_minutes_of_shrink_give_way(options, variable, minutes, started, tmp_path, monkeypatch):
-    (tmp_path / "schedule.yaml").touch()
-    monkeypatch.setenv("RMQ_SHRINK", variable)
-
-    assert cli.main(["shrink", "schedule.yaml", "--plan", *shlex.split(options)]) == 0
-    assert verify.parse_settings(started).shrink == minutes
-
-
-@pytest.mark.parametrize("words", ["--run old --all", "--servers stack --run old", "--servers stack --all"])
+@pytest.mark.parametrize(
+    "words",
+    [
+        "--run old --all",
+        of_feature("servers", "--servers stack --run old"),
+        of_feature("servers", "--servers stack --all"),
+    ],
+)
 def test_clean_takes_one_scope(words, capsys):
     with pytest.raises(SystemExit, match="2"):
         cli.main(["clean", *words.split()])

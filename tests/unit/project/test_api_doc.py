@@ -13,6 +13,7 @@ from pytest_rmqha import testing
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.plugin import fixtures, hookspecs
 from tests.support.doc_blocks import DOCS, can_import, list_api_entries
+from tests.support.features import of_feature
 
 PAGE = (DOCS / "api.md").read_text(encoding="utf-8")
 ENTRIES = list_api_entries(DOCS / "api.md")
@@ -47,7 +48,17 @@ class Code:
         return format_default(self.value)
 
 
-@pytest.mark.parametrize("entry", [entry for entry in ENTRIES if not entry.startswith(("rmq_", "pytest_rmqha_"))])
+def list_importable_entries() -> list[object]:
+    entries: list[object] = []
+    for entry in ENTRIES:
+        if entry.startswith(("Application", "stack.applications.")):
+            entries.append(of_feature("application", entry))
+        elif not entry.startswith(("rmq_", "pytest_rmqha_")):
+            entries.append(entry)
+    return entries
+
+
+@pytest.mark.parametrize("entry", list_importable_entries())
 def test_a_name_exists_and_has_the_documented_signature(entry: str) -> None:
     path, bracket, rest = entry.partition("(")
     name = to_full_name(path)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest_rmqha
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, Trait, find_ids
+from tests.support.features import needs_feature
 
 PACKAGE = Path(pytest_rmqha.__file__).parent
 MAY_NAME_IDS = {
@@ -33,6 +34,7 @@ def test_the_framework_names_no_scenario_id() -> None:
     assert {file.relative_to(PACKAGE).as_posix() for file in PACKAGE.rglob("*.py") if names_an_id(file)} == MAY_NAME_IDS
 
 
+@needs_feature("upgrade")
 def test_every_trait_has_its_scenarios() -> None:
     assert [trait for trait in Trait if not find_ids(trait)] == []
     assert len(find_ids(Trait.REHEARSAL)) == len(find_ids(Trait.REDUNDANCY)) == 1

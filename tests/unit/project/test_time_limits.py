@@ -8,6 +8,7 @@ import pytest
 from pytest_rmqha import checkers, testing
 from pytest_rmqha.errors import BudgetSpent, UserInputError
 from tests.support.doubles.fakes import FakeClock, World
+from tests.support.features import needs_feature
 
 ONLY_BUDGET = re.compile(r"Budget( \| None)?")  # "Budget | None", but not "Budget | float"
 SPECIAL_METHODS = ("Fault.__init__", "Budgets.__call__")
@@ -25,6 +26,7 @@ def list_functions():
                 yield name, value
 
 
+@needs_feature("application")  # it is among the public names
 def test_no_public_parameter_takes_only_a_budget():
     strict = set()
     for name, function in list_functions():

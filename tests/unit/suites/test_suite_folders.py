@@ -12,7 +12,8 @@ from tests.mutation.scenarios import SUITES
 def test_every_test_file_is_in_the_folder_of_a_subject() -> None:
     folders = {file.parent.relative_to(SUITES).as_posix() for file in SUITES.rglob("test_*.py")}
 
-    assert folders == set(SUBJECTS)
+    assert folders
+    assert folders <= set(SUBJECTS)
 
 
 def test_no_two_tests_have_one_name() -> None:

@@ -12,8 +12,9 @@ import pytest
 from pytest_rmqha import cli
 from pytest_rmqha.cli.commands.completion import SETUP_COMMANDS, SHELLS
 from tests.support.advice import write_files
+from tests.support.features import has_command
 
-COMPLETIONS = {
+ALL_COMPLETIONS = {
     "ver": "verify",
     "report comp": "compare",
     "verify --prof": "--profile",
@@ -40,6 +41,7 @@ COMPLETIONS = {
     "completion z": "zsh",
 }
 """What the user types before Tab, and the last word after it."""
+COMPLETIONS = {typed: word for typed, word in ALL_COMPLETIONS.items() if has_command(typed)}
 RMQHA = """#!/bin/sh
 if [ $# = 2 ] && [ -f "$HOME/script.$2" ]; then
     cat "$HOME/script.$2"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import functools
-import importlib
 import types
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
+from pytest_rmqha.deployment.shipped import suites_folder
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.fault import Fault
@@ -138,7 +138,14 @@ def test_a_declared_function_is_an_experiment_whatever_its_signature() -> None:
 
 
 def test_a_shipped_helper_that_takes_the_stage_is_no_experiment() -> None:
-    assert not is_experiment(importlib.import_module("pytest_rmqha.application.aimed_faults").hold_fault)
+    def of_user(stage: Any) -> None: ...
+
+    def helper(stage: Any) -> None: ...
+
+    helper.__code__ = helper.__code__.replace(co_filename=str(suites_folder() / "general/helpers.py"))
+
+    assert is_experiment(of_user)
+    assert not is_experiment(helper)
 
 
 def test_faults_are_found_through_helpers_and_modules() -> None:

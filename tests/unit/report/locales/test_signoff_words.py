@@ -50,7 +50,7 @@ def test_english_texts_have_no_second_term_for_a_thing() -> None:
 
 def test_every_title_is_translated_or_falls_back_to_english() -> None:
     assert texts_zh.CHAPTERS.keys() == catalogue.CHAPTERS.keys()
-    assert texts_zh.TITLES.keys() <= {scenario.id for scenario in catalogue.SHIPPED}
+    assert texts_zh.TITLES.keys() <= catalogue.CATALOGUE.keys()
     assert [name for name, title in texts_zh.TITLES.items() if not CHINESE.search(title)] == []
     for name, scenario in catalogue.CATALOGUE.items():
         assert LANGUAGES["zh"].titles[name] == texts_zh.TITLES.get(name, scenario.title)

@@ -18,6 +18,7 @@ from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, Scena
 from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from pytest_rmqha.results.verdict.fault_groups import GroupResult, OverviewGroup
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
+from tests.support.features import of_feature
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.summaries import LOSS, make_failed_record, make_record, summarise
 
@@ -108,7 +109,7 @@ def test_row_has_passed_only_if_none_of_its_tests_is_missing(fields: dict[str, A
         ("V6", ["Virtual IP (VIP) dropped"]),
         ("G19", ["Broker killed"]),
         ("B7", ["Broker killed", "Other faults and checks"]),
-        ("H1", ["Broker killed", "Virtual IP (VIP) dropped"]),
+        of_feature("servers", "H1", ["Broker killed", "Virtual IP (VIP) dropped"]),
     ],
 )
 def test_no_row_passes_while_one_of_its_faults_has_failed(name: str, faults: list[str]) -> None:

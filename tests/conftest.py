@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import gc
 import os
@@ -30,7 +31,8 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, A
     if not isinstance(collector, pytest.Module):
         return (yield)
     with collector.path.open("rb") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
+        with contextlib.suppress(OSError):  # NFS refuses this lock
+            fcntl.flock(file, fcntl.LOCK_EX)
         return (yield)
 
 

@@ -29,7 +29,7 @@ OLDEST_TESTS += $(addprefix tests/unit/,agreement/test_agreement.py campaign/tes
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit model servers lines mutants picture bench soak options rules scenarios claims report images apps engine environment sshd shellcheck clean
 .PHONY: check docs fast browser venv programs test-all test-slow test-browser test-images test-contract test-servers test-sabotage
-.PHONY: test-oldest
+.PHONY: test-oldest snapshots
 
 help:
 	@awk -F ':.*## ' 'sub(/^##@ /, "") { printf "\n%s:\n", $$0 } /^[a-z-]+:.*## / { printf "  %-13s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -195,6 +195,10 @@ scenarios: environment  ## generate the catalogue and docs/scenarios.md from the
 
 claims: environment  ## generate examples/howto-2016/claims.md, which compares an old how-to's claims with the scenarios
 	@$(PY) -m scripts.claims
+
+snapshots: environment  ## write tests/snapshots again, after a change to the wording or the layout of the output
+	@rm -f tests/snapshots/*.txt
+	@RENEW_SNAPSHOTS=1 $(PYTEST) -q $$(grep -rlw --include='test_*.py' check_snapshot tests)
 
 picture: environment  ## save the README's picture of a report (RUN=folder of a run; needs Chromium)
 	@$(PY) -m scripts.picture $(RUN)

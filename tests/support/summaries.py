@@ -1,4 +1,4 @@
-"""Scenario records, and their terminal summary."""
+"""Scenario records, their manifest, and its terminal summary."""
 
 from __future__ import annotations
 
@@ -32,8 +32,12 @@ def make_failed_record(name: str, *checks: Check, exception: Error | None = None
     return replace(make_record(name, **measured), outcome=FAILED, checks=checks, exception=exception)
 
 
+def make_manifest(*records: ScenarioRecord, **fields: Any) -> Manifest:
+    return Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **fields})
+
+
 def summarise(*records: ScenarioRecord, width: int = 100, verbose: bool = False, **more: Any) -> list[str]:
-    manifest = Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **more})
+    manifest = make_manifest(*records, **more)
     return format_summary(assess(manifest), Path("reports/r/verdict.html"), width, verbose=verbose)
 
 

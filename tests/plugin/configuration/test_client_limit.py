@@ -11,6 +11,10 @@ from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.client_limits import write_agreement, write_limited_folder
 from tests.support.inputs.small_deployments import run_in_checkout
+from tests.support.reports import (
+    list_missing,
+)
+from tests.support.session_results import assess_newest_run
 
 WITHOUT_STACK = ("suites/general/test_client_limit.py", "suites/general/test_redundancy.py")
 
@@ -30,10 +34,10 @@ def test_every_report_states_the_limit_without_an_agreement(tmp_path):
     statement = f"500 connections with one broker down, set by {position} (maxconn 500)"
     assert result.code == 0
     assert [record.ids for record in manifest.scenarios] == [("G14",), ("G25",)]
-    assert f"client limit: {statement}" in " ".join(result.out.split())
+    assert statement in " ".join(result.out.split())
     assert describe_result(assess(manifest), folder, "verify")["client_limit"] == statement
     assert statement in (folder / "verdict.html").read_text()
-    assert f"client limit: {statement}" in format_markdown(build_document(manifest, folder, "en")).replace("\\", "")
+    assert statement in format_markdown(build_document(manifest, folder, "en")).replace("\\", "")
 
 
 @pytest.mark.slow
@@ -41,7 +45,7 @@ def test_too_many_connections_are_not_safe(tmp_path):
     result, position = run(tmp_path, 500, write_agreement(tmp_path, 501))
 
     assert result.code == 1
-    assert "NOT SAFE: 1 scenario failed (G24)" in result.out
+    assert assess_newest_run(tmp_path / "reports").failed == ("G24",)
     assert f"Raise the limit at {position} (maxconn 500) to 1002." in result.out
 
 
@@ -53,13 +57,13 @@ def test_enough_connections_pass(tmp_path, connections, is_tight):
     [folder] = (tmp_path / "reports").glob("*/")
     outcomes = {record.ids: record.outcome for record in read_manifest(folder, asked_by="test").scenarios}
     assert outcomes["G24",] == "passed"
-    assert ("weakness: the agreement's connections leave room for only" in result.out) == is_tight
+    assert ("the agreement's connections leave room for only" in result.out) == is_tight
 
 
 def test_plan_predicts_the_failure(tmp_path):
     result, position = run(tmp_path, 500, write_agreement(tmp_path, 1000), "--rmq-plan")
 
-    assert "This stack is NOT SAFE (G24): the agreement states 1,000 connections" in result.out
+    assert list_missing(result.out, "NOT SAFE", "G24", "1,000 connections") == []
     assert f"see {position}: maxconn 500" in result.out
 
 
@@ -70,4 +74,4 @@ def test_limits_of_another_proxy_do_not_pass(tmp_path):
 
     [folder] = (tmp_path / "reports").glob("*/")
     assert [record.ids for record in read_manifest(folder, asked_by="test").scenarios] == [("G14",), ("G25",)]
-    assert "client limit: not known; the limits of" in result.out
+    assert "not known; the limits of" in result.out

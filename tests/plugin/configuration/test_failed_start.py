@@ -7,6 +7,7 @@ import pytest
 
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.causes import CauseKind
 from pytest_rmqha.results.verdict.exit_code import UNSAFE
 from tests.plugin import without_engine
 from tests.plugin.bad_input import machine
@@ -37,6 +38,6 @@ def test_run_ends_with_the_first_test_that_needs_the_stack(tmp_path):
     (run,) = (tmp_path / "reports").iterdir()
     manifest = read_manifest(run, asked_by="the test")
     assert len(manifest.scenarios) == 1, output
-    assert "1. The stack does not start" in output
+    assert assess(manifest).causes[0].kind is CauseKind.NO_START
     assert assess(manifest).exit_code == UNSAFE
     assert manifest.not_reached

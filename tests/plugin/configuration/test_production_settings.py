@@ -58,4 +58,4 @@ def test_adaptation_is_listed_in_every_record(session, pytester):
     result, records = run(session, pytester, "default_queue_type = quorum\n", "")
 
     assert ["rabbitmq.conf:1" in str(record["notes"]) for record in records] == [True, True]
-    result.stdout.fnmatch_lines(["*assumption: rabbitmq.conf:1: the run's own virtual hosts state a queue type*"])
+    result.stdout.fnmatch_lines(["*rabbitmq.conf:1: the run's own virtual hosts state a queue type*"])

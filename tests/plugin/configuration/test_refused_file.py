@@ -6,6 +6,9 @@ import pytest
 
 from pytest_rmqha import cli
 from tests.plugin.conftest import CONFTEST, Session
+from tests.support.reports import (
+    list_missing,
+)
 
 REFUSES = """
 from types import SimpleNamespace
@@ -41,10 +44,8 @@ def test_the_refused_line_is_annotated(
 
     assert cli.main(["report", "annotations", str(folder)]) == 0
     error, notice = capsys.readouterr().out.splitlines()
-    assert notice.startswith("::notice title=not tested::")
-    assert error == (
-        "::error file=theirs/haproxy.cfg,line=3,title=invalid configuration::unknown keyword 'blance' [haproxy]"
-        ". Fix: Correct what the message names, and check the files again with 'rmqha config check'."
-    )
+    assert notice.startswith("::notice ")
+    assert error.startswith("::error file=theirs/haproxy.cfg,line=3,")
+    assert list_missing(error, "unknown keyword 'blance'", "rmqha config check") == []
     assert cli.main(["report", "summary", str(folder)]) == 0
     assert r"haproxy.cfg:3: error: unknown keyword 'blance' \[haproxy\]<br>" in capsys.readouterr().out

@@ -7,10 +7,12 @@ import pytest
 
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.causes import CauseKind
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, UNSAFE
 from tests.plugin import without_engine
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD, installed
+from tests.support.session_results import assess_newest_run
 
 ROOT = Path(__file__).resolve().parents[3]
 SCENARIO = """
@@ -78,5 +80,5 @@ def test_all_reports_name_the_rejected_line(tmp_path, answer, result, exit_code,
 def test_refusal_by_the_preflight_is_named_in_the_final_line(tmp_path):
     output = run_session(tmp_path, "refused", "balanse")
 
-    assert "INCOMPLETE: the configuration was refused before the stack started: " in output
-    assert "nothing failed" not in output
+    assert "balanse" in output.rpartition("\nINCOMPLETE: ")[2].splitlines()[0]
+    assert [cause.kind for cause in assess_newest_run(tmp_path / "reports").causes] == [CauseKind.REFUSAL]

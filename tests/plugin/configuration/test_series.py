@@ -105,7 +105,7 @@ def test_summary_lists_the_ended_support(deploy):
     result = deploy("rabbitmq:3.9-management", "")
 
     assert result.ret == 0
-    result.stdout.fnmatch_lines(["weakness: support for RabbitMQ 3.9, * ended on 2023-07-31 (https://*)"])
+    result.stdout.fnmatch_lines(["*support for RabbitMQ 3.9, * ended on 2023-07-31 (https://*)"])
 
 
 @pytest.mark.slow

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.report.allure import allure
+from pytest_rmqha.scenarios.catalogue import CHAPTERS
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import CONFTEST, HEAD, REQUIRE_NO_PROMISES, Session
 from tests.support.allure_results import read_environment, read_test_results, read_verdict
@@ -72,7 +73,7 @@ def _small_profile(session: Session, pytester: pytest.Pytester) -> None:
 def check_verdict(word: str, status: str, results: Path = RESULTS) -> None:
     verdict = read_verdict(results)
     errors = json.loads((results / "rmqha-verdict-globals.json").read_text())["errors"]
-    assert (verdict["name"], verdict["status"]) == (f"Verdict: {word}", status)
+    assert (verdict["name"], verdict["status"]) == (allure.VERDICT_PREFIX + word, status)
     assert read_environment(results)["verdict"] == word
     assert bool(errors) == (status != "passed")
 
@@ -108,15 +109,12 @@ def test_results_have_the_verdict_and_its_document(session, monkeypatch, ending,
 
 
 def test_each_chapter_is_a_suite_and_uncounted_tests_have_their_own(session):
-    terminal = session(WITH_DESELECTIONS, ALLUREDIR, "-v")
+    session(WITH_DESELECTIONS, ALLUREDIR, "-v")
 
     suites = []
     for result in read_test_results(RESULTS):
         suites += [label["value"] for label in result["labels"] if "suite" in label["name"].lower()]
-    counts, _, explanation = read_environment(RESULTS)["tests"].partition(". ")
-    assert sorted(suites) == ["1 Node failure", "3 Partitions", *["Skipped: deselected or interrupted"] * 2]
-    assert counts.startswith("2 tests") and counts in terminal.outlines
-    assert "also counts the verdict" in explanation
+    assert sorted(suites) == sorted([f"1 {CHAPTERS[1]}", f"3 {CHAPTERS[3]}", *[allure.UNCOUNTED_SUITE] * 2])
 
 
 def test_markers_of_the_plugin_are_no_tags(session):
@@ -132,7 +130,6 @@ def test_stack_that_does_not_start_is_undecided(session):
     session(WITHOUT_STACK, ALLUREDIR)
 
     check_verdict("UNDECIDED", "broken")
-    assert read_environment(RESULTS)["messages_lost"] == "not measured"
 
 
 @pytest.mark.slow
@@ -179,7 +176,7 @@ def test_shards_in_one_folder_get_the_merged_verdict(session, pytester):
     merge(*list_manifests(pytester), "--alluredir=all")
 
     check_verdict("SAFE", "passed", Path("all"))
-    assert "another shard" not in str(read_environment(Path("all")))
+    assert not any(f"{index}/2" in text for index in (1, 2) for text in read_environment(Path("all")).values())
 
 
 @pytest.mark.slow

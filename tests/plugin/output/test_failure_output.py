@@ -47,7 +47,7 @@ def test_each_cause_is_printed_once_and_masked(session, options):
     [first, second] = [number for number, line in enumerate(live) if line.startswith(("N1 failed", "N2 failed"))]
     assert live[first].endswith(" was refused")
     assert live[first + 1 : first + 3] == ["  lb2 is down", "  see a.cfg:3: retries 0"]
-    assert live[second].endswith(f"failed: same cause as {live[first][:2]}")
+    assert live[first][:2] in live[second] and "was refused" not in live[second]
     assert "tulip-9-orchard" not in output
 
 

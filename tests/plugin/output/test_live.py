@@ -11,6 +11,7 @@ import sys
 import pytest
 
 from tests.plugin.conftest import Session, installed
+from tests.support.session_results import read_results
 
 SLOW = '''
 import time
@@ -157,4 +158,4 @@ def test_status_counts_the_same_tests_as_the_summary(session):
     output = session(body, "-s").stdout.str()
 
     assert "[1/1 N2]" in output
-    assert "\n1 test: " in output
+    assert list(read_results()) == ["N2"]

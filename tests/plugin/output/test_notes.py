@@ -8,6 +8,9 @@ import pytest
 
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.support.manifests import validate
+from tests.support.reports import (
+    list_missing,
+)
 
 NOTED = """
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
@@ -31,7 +34,8 @@ def test_known_risk_of_a_test_without_a_scenario_id_is_printed_once(session):
     result = session(PLAIN_TEST)
 
     result.assert_outcomes(passed=1)
-    assert result.stdout.str().count("::test_plain: weakness: rmq3: had to be killed") == 1
+    [line] = [line for line in result.outlines if "had to be killed" in line]
+    assert list_missing(line, "::test_plain", "rmq3") == []
 
 
 def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pytester):
@@ -39,7 +43,7 @@ def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pyteste
 
     (folder,) = (pytester.path / "reports").iterdir()
     assert result.ret == 0
-    result.stdout.fnmatch_lines(["not tested: queue <b>0, * and 2 more: a stream"])
+    assert list_missing(result.stdout.str(), "queue <b>0", "queue <b>11", "a stream") == ["queue <b>11"]
     assert "queue &lt;b&gt;11" in (folder / "verdict.html").read_text()
     validate(json.loads((folder / "manifest.json").read_text()))
 
@@ -61,5 +65,5 @@ def test_condition_reaches_the_verdict_and_the_first_page(session, pytester):
 
     (document,) = (pytester.path / "reports").glob("*/verdict.html")
     assert result.ret == 0
-    result.stdout.fnmatch_lines(["SAFE with conditions: publishers can hang. *"])
+    result.stdout.fnmatch_lines(["SAFE with conditions*ublishers can hang*"])
     assert "They must reconnect" in document.read_text()

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.report.allure.allure import EPICS
 from pytest_rmqha.results.runs.manifest import SCHEMA
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from tests.plugin.conftest import Session
@@ -66,9 +67,7 @@ def test_failure_to_write_the_document_keeps_the_verdict(session: Session, pytes
     result = session(SCENARIOS.format(one="holds()"), "-p", "odd")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(
-        ["rmqha: no sign-off document: *is invalid at left_out.0*try rmqha report verdict*", "* (N1) * passed"]
-    )
+    result.stdout.fnmatch_lines(["*is invalid at left_out.0*rmqha report verdict*", "INCOMPLETE: *"])
 
 
 def test_user_scenario_is_shown_with_its_title(session: Session, pytester: pytest.Pytester) -> None:
@@ -107,6 +106,4 @@ def test_three(): raise KeyboardInterrupt
     assert {entry["name"]: entry["status"] for entry in results} == {
         f"{name}: {CATALOGUE[name].title}": status for name, status in statuses.items()
     }
-    assert all(
-        entry["labels"].count({"name": "epic", "value": "Scenarios that the stack must pass"}) == 1 for entry in results
-    )
+    assert all(entry["labels"].count({"name": "epic", "value": EPICS["promise"]}) == 1 for entry in results)

@@ -14,10 +14,7 @@ def test_a_failed_promise_has_no_traceback_except_in_junit(session: Session, pyt
     result = session(FAILS, "-ra", "--junitxml=junit.xml")
 
     result.assert_outcomes(failed=1)
-    assert [line for line in result.outlines[:-2] if MESSAGE in line] == [
-        f"N1 failed: {MESSAGE}",
-        f"    Seen: queue leader killed: {MESSAGE} (N1)",
-    ]
+    assert sum(MESSAGE in line for line in result.outlines[:-2]) == 2  # as it happens, and in the summary
     assert result.outlines[-2].startswith("NOT SAFE: ")
     assert not any(word in result.stdout.str() for word in ("FAILURES", "verdict.py", "short test summary"))
     junit = (pytester.path / "junit.xml").read_text()
@@ -87,4 +84,4 @@ def test_summary_names_tests_and_exceptions_only_if_it_is_verbose(session):
         return session(FAILS, *options).stdout.str().partition("RabbitMQ HA verdict")[2]
 
     assert "InvariantNotUpheld" not in read_summary()
-    assert "  test: test_scenarios.py::" in read_summary("-v")
+    assert "test_scenarios.py::test_it" in read_summary("-v")

@@ -14,6 +14,7 @@ from pytest_rmqha.results.runs.manifest import read_evidence, read_manifest
 from tests.plugin.conftest import CONFTEST, HEAD, REQUIRE_NO_PROMISES, Session, in_session
 from tests.support import sshd
 from tests.support.allure_results import read_test_results, read_verdict
+from tests.support.session_results import read_results
 from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 
 BODY = """
@@ -142,7 +143,7 @@ def test_a_dead_worker_makes_the_run_incomplete_and_loses_its_stack(session: Ses
     result = session(write(second=KILL, more=WITH_STACK), "-n2", "--rmq-seed=1", *VERIFY)
 
     assert result.ret == 3
-    result.stdout.fnmatch_lines(["not reached: N2", "INCOMPLETE: nothing failed, but *; worker gw1 died.*"])
+    result.stdout.fnmatch_lines(["not reached: N2", "INCOMPLETE: *worker gw1 died*"])
     folder, manifest = read_run()
     assert list_outcomes(manifest) == [("G10", "passed"), ("N1", "passed")]
     assert [*map(str, Path().glob("removed-*")), *map(str, Path().glob("down-*"))] == [
@@ -158,7 +159,8 @@ def test_a_failure_counts_although_its_worker_dies(session: Session) -> None:
     result = session(body, "-n2", *VERIFY)
 
     assert result.ret == 1
-    result.stdout.fnmatch_lines(["ENDED: worker gw1 died", "NOT SAFE: 1 scenario failed (N2)*"])
+    result.stdout.fnmatch_lines(["ENDED: worker gw1 died", "NOT SAFE: *"])
+    assert read_results()["N2"] == "failed"
 
 
 @pytest.mark.slow

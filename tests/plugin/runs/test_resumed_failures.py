@@ -25,7 +25,7 @@ def test_resumed_run_keeps_the_failure_of_a_test_that_it_omits(session, pytester
     assert "b" not in list_passed_letters(third)
     for result in (second, third):
         assert result.ret == 1
-        result.stdout.fnmatch_lines([f"NOT SAFE: N2 already failed in {first}, and a failure is never retried.*"])
+        result.stdout.fnmatch_lines([f"NOT SAFE: *N2*{first}*"])
 
 
 @pytest.mark.slow

@@ -7,11 +7,18 @@ import os
 
 import pytest
 
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import Session, in_session
 from tests.support.doubles import fake_backend
 from tests.support.manifests import manifest, scenario
-from tests.support.session_results import list_manifests, list_passed_letters, read_newest_manifest
+from tests.support.session_results import (
+    assess_newest_run,
+    list_manifests,
+    list_passed_letters,
+    read_newest_manifest,
+    read_results,
+)
 from tests.support.session_scenarios import LETTERED_SCENARIOS, SCENARIOS_WITH_ENDINGS
 
 
@@ -31,13 +38,8 @@ def test_shards_partition_the_tests_and_keep_an_experiment_together(
     runs = [str(path.parent) for path in list_manifests(pytester)]
     merged = machine.run("rmqha", ["report", "merge", *runs, "--into", "whole"], pytester.path, os.environ)
     assert merged.code == 3
-    pytest.LineMatcher(merged.out.splitlines()).fnmatch_lines(
-        [
-            "merged: 3 runs",
-            *(f"* ({name}) * passed" for name in ("N1", "N2", "N3", "K1")),
-            "INCOMPLETE: nothing failed, but * scenarios were not collected (*",
-        ]
-    )
+    assert read_results(pytester.path) == dict.fromkeys(("N1", "N2", "N3", "K1"), "passed")
+    assert [item.why for item in assess_newest_run(pytester.path).open] == [OpenReason.NOT_COLLECTED]
 
 
 def test_measured_durations_do_not_change_the_shards(session: Session, pytester: pytest.Pytester) -> None:
@@ -128,7 +130,7 @@ def test_failure_is_kept_when_a_run_is_resumed(run_scenarios: Session, pytester:
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert list_passed_letters(result) == {"d"}
-    result.stdout.fnmatch_lines([f"failed already in {run} (a verdict is never retried): N2", "* (K1) * passed"])
+    assert (assess_newest_run().failed, read_results()) == (("N2",), {"K1": "passed"})
 
 
 @pytest.mark.slow

@@ -4,8 +4,10 @@ import json
 
 import pytest
 
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.support.features import of_feature
+from tests.support.session_results import assess_newest_run
 
 BODY = f"""
 {REQUIRE_NO_PROMISES}
@@ -97,10 +99,9 @@ def test_plan_names_a_requested_scenario_that_will_not_run(session, pytester, ar
 def test_run_without_a_requested_scenario_does_not_pass(session, pytester, workers):
     result = session(BODY, "--rmq-scenario=N1,N2,R9", *workers)
 
-    result.stdout.fnmatch_lines(["INCOMPLETE: *R9 was asked for, but did not run (requires --rmq-upgrade-to)*"])
+    result.stdout.fnmatch_lines(["INCOMPLETE: *R9*--rmq-upgrade-to*"])
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    (page,) = pytester.path.glob("reports/*/verdict.html")
-    assert "Asked for, but not run: R9" in page.read_text()
+    assert assess_newest_run().find_open(OpenReason.UNMET_REQUEST).ids == ("R9",)
 
 
 @pytest.mark.parametrize("ids", ["N1,N99", "G4", "N1,"])

@@ -6,8 +6,9 @@ import json
 
 import pytest
 
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from tests.plugin.conftest import Session
-from tests.support.session_results import read_newest_manifest
+from tests.support.session_results import assess_newest_run, read_newest_manifest, read_results
 
 SCENARIOS = """
 @pytest.mark.rmq_scenario("N1")
@@ -40,9 +41,9 @@ def test_deselected_scenarios_are_listed_with_their_reasons(session: Session) ->
     result.assert_outcomes(passed=3, deselected=3)
     result.stdout.fnmatch_lines_random(
         [
-            "deselected N6: requires mirrored queues (RabbitMQ 3.8 to 3.13, not 4.0)",
-            "deselected C2: requires a RAM node (three has disc nodes only); requires at least 5 brokers (three has 3)",
-            "deselected L8: requires --rmq-profile=nightly",
+            "*N6*requires mirrored queues (RabbitMQ 3.8 to 3.13, not 4.0)",
+            "*C2*requires a RAM node (three has disc nodes only); requires at least 5 brokers (three has 3)",
+            "*L8*requires --rmq-profile=nightly",
         ]
     )
 
@@ -53,35 +54,21 @@ def test_user_configuration_runs_only_promises(session: Session, pytester: pytes
     result = session(SCENARIOS, "--rmq-config=theirs", "--rmq-profile=nightly", "-v")
 
     result.stdout.fnmatch_lines_random(
-        [
-            "deselected N8 C2 (2 tests): demonstrations run only on the reference stack",
-            "deselected P2: variant preempt applies only to the reference configuration",
-            "* (L8) * passed",
-        ]
+        ["*N8 C2*only on the reference stack", "*P2*variant preempt applies only to the reference configuration"]
     )
+    assert read_results()["L8"] == "passed"
 
 
 def test_scenarios_deselected_on_the_command_line_are_listed(session: Session) -> None:
     result = session(SCENARIOS, "-k", "promise", "-v")
-    result.stdout.fnmatch_lines_random(
-        [
-            "deselected N6 N8 P2 (3 tests): not chosen on the command line*",
-            "deselected L8: requires --rmq-profile=nightly",
-            "INCOMPLETE: nothing failed, but 2 scenarios were deselected on the command line (N6 P2); *",
-        ]
-    )
+    result.stdout.fnmatch_lines_random(["*N6 N8 P2*on the command line*", "*L8*--rmq-profile=nightly", "INCOMPLETE: *"])
+    assert assess_newest_run().find_open(OpenReason.NOT_CHOSEN).ids == ("N6", "P2")
 
 
 def test_run_limited_to_named_files_is_incomplete(session: Session) -> None:
     result = session(SCENARIOS, "test_scenarios.py")
-    result.stdout.fnmatch_lines(
-        [
-            (
-                "INCOMPLETE: nothing failed, but * scenarios were not collected (*; "
-                "the run was limited to test_scenarios.py. *"
-            )
-        ]
-    )
+    result.stdout.fnmatch_lines(["INCOMPLETE: *test_scenarios.py*"])
+    assert assess_newest_run().find_open(OpenReason.NARROWED)
 
 
 def test_manifest_lists_settings_and_deselections(session: Session, pytester: pytest.Pytester) -> None:
@@ -165,9 +152,8 @@ def pytest_rmqha_capabilities(config):
         "-v",
     )
     result.assert_outcomes(passed=1, deselected=1)
-    result.stdout.fnmatch_lines(
-        ["own (X1) * passed", "11 User-defined scenarios * 1 * 0 * 0 * 0", "deselected N1: no gpu"]
-    )
+    assert read_results() == {"X1": "passed"}
+    result.stdout.fnmatch_lines(["*N1*no gpu"])
 
 
 @pytest.mark.slow
@@ -189,7 +175,7 @@ def test_the_plan_runs_nothing_and_needs_no_docker(
             "*a synchronised replica takes over from a killed queue leader*",
         ]
     )
-    result.stdout.fnmatch_lines(["deselected *: requires mirrored queues (*, not 4.3)*"])
+    result.stdout.fnmatch_lines(["*requires mirrored queues (*, not 4.3)*"])
     assert not (pytester.path / "reports").exists()
 
 
@@ -207,5 +193,5 @@ def test_a_marker_declares_a_user_scenario_and_the_run_stays_incomplete(
     )
 
     result.assert_outcomes(passed=2)
-    result.stdout.fnmatch_lines(["*INCOMPLETE: *scenarios were not collected*"])
+    assert [item.why for item in assess_newest_run().open] == [OpenReason.NOT_COLLECTED]
     assert read_newest_manifest(pytester)["own_scenarios"] == {"X1": "ours"}

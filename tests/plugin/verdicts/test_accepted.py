@@ -11,7 +11,7 @@ import pytest
 from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session
 from tests.support.doc_blocks import blocks
 from tests.support.manifests import validate
-from tests.support.session_results import read_single_manifest
+from tests.support.session_results import assess_newest_run, read_results, read_single_manifest
 
 SLOW = f"""
 {REQUIRE_NO_PROMISES}
@@ -56,14 +56,7 @@ def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester:
     result = agreed(scenario("slow(); holds()"))
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(
-        [
-            "* (P2) * accepted",
-            "accepted deviation: P2: nothing was confirmed; accepted up to 80 s until 2099-12-31 by Ann*",
-            "1 test: 1 accepted",
-            "SAFE with conditions: 1 failure accepted as a deviation (P2).*",
-        ]
-    )
+    result.stdout.fnmatch_lines(["*nothing was confirmed*80 s*2099-12-31*Ann*", "SAFE with conditions: *"])
     manifest = read_single_manifest(pytester)
     assert manifest["exit_status"] == 0
     validate(manifest)
@@ -89,7 +82,8 @@ def test_deviation_hides_no_other_failure(agreed: Agreed) -> None:
 
     result.assert_outcomes(failed=len(tests), passed=1)
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["P2 failed: *", "accepted deviation: P2: nothing was confirmed*"])
+    assert assess_newest_run().failed == ("P2",)
+    result.stdout.fnmatch_lines(["*nothing was confirmed*Ann*"])
     result.stdout.no_fnmatch_line("SAFE*")
 
 
@@ -102,7 +96,7 @@ def test_caught_failure_or_failed_teardown_still_fails(agreed: Agreed) -> None:
     down = '\n\n@pytest.fixture\ndef down():\n    yield\n    raise NotHealed("the cut is still there")\n'
     result = agreed(down + scenario("slow()", "it", "down"))
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines([" 1. Undecided: * (P2)", "accepted deviation: P2: *"])
+    assert read_results() == {"P2": "undecided"}
 
 
 def test_loss_takes_precedence_over_a_deviation_judged_with_it(agreed: Agreed) -> None:
@@ -110,7 +104,7 @@ def test_loss_takes_precedence_over_a_deviation_judged_with_it(agreed: Agreed) -
     result = agreed(scenario(f'judge({stalls}, Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 are lost"))'))
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["P2 failed: *", "    Seen: *: 3 are lost (P2)"])
+    assert [problem.message for problem in assess_newest_run().problems] == ["3 are lost"]
 
 
 def test_expired_deviation_fails_and_is_reported_as_expired(agreed: Agreed) -> None:
@@ -138,7 +132,7 @@ def test_passing_run_reports_the_cost_of_a_setting(agreed: Agreed) -> None:
     result = agreed(scenario('judge(Verdict(Outcome.HELD, "stalls", "68 s", cost="a silent cut costs 68 s"))'), "-v")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(["cost: a silent cut costs 68 s"])
+    result.stdout.fnmatch_lines(["*a silent cut costs 68 s"])
     result.stdout.no_fnmatch_line("*with conditions*")
 
 
@@ -149,4 +143,4 @@ def test_the_example_of_the_manual_sets_budgets_and_accepts(session: Session, py
     result = session(SLOW + test, "--rmq-agreement=agreement.yaml")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(["accepted deviation: *by Messaging team*", "SAFE with conditions: * (V2).*"])
+    result.stdout.fnmatch_lines(["*Messaging team*", "SAFE with conditions: *"])

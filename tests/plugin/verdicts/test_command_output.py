@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, SAFE, UNSAFE, WRONG_USE
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from tests.plugin.bad_input import machine
 
 FIVE_HOSTS = str(Path(__file__).parents[3] / "examples" / "five-hosts")
@@ -28,17 +29,14 @@ def test_plan_shows_the_stack_and_the_faults_in_words(tmp_path):
 
     assert result.code == SAFE, result.text
     assert list_words_of_pytest(result.text) == []
-    assert "entry point: VIP 198.18.70.100" in result.out
-    _, _, faults = " ".join(result.out.split()).partition("faults and checks: ")
-    assert re.fullmatch(
-        "without a fault .*defects of the files counted brokers and queues .*queue's home node killed.* "
-        "partitions .*link between two brokers cut.* whole cluster .*power cut on all hosts.* "
-        "balancers .*VIP moved to each balancer in turn.* clients client idle for 90 s.*",
-        faults,
-    )
+    assert "198.18.70.100" in result.out
+    assert [
+        name
+        for name in ("G4", "P7", "G20", "G7", "G1")
+        if CATALOGUE[name].situation not in " ".join(result.out.split())
+    ] == []
     assert "G4" not in result.out
-    assert re.findall(r"in the copy: (\w+)", result.out) == ["HAProxy"], "only its version is shown by default"
-    assert result.out.splitlines()[-1].startswith("Nothing was started.")
+    assert "Toxiproxy" not in result.out
 
 
 @pytest.mark.slow
@@ -46,13 +44,13 @@ def test_verbose_plan_adds_the_ids_and_the_usual_substitutions(tmp_path):
     result = plan(tmp_path, "-v")
 
     assert "G4" in result.out
-    assert "in the copy: Connections between the brokers pass through Toxiproxy." in result.out
+    assert "Toxiproxy" in result.out
     assert "test session starts" not in result.out
 
 
 @pytest.mark.slow
 def test_unusual_substitution_is_shown_without_being_asked_for(tmp_path):
-    assert "in the copy: your RabbitMQ 4.3 is replaced by 4.2" in plan(tmp_path, "--version=4.2").out
+    assert "your RabbitMQ 4.3 is replaced by 4.2" in plan(tmp_path, "--version=4.2").out
 
 
 @pytest.mark.slow
@@ -102,7 +100,7 @@ def test_traceback_of_a_diagnosed_error_is_shown_only_when_verbose(rmqha, words,
 
     result = rmqha(["verify", "shop", *words], PLANTED=planted)
 
-    assert " 1. Undecided: " in result.out
+    assert result.code == NO_VERDICT
     assert "the link is still cut" in result.out
     assert ("= FAILURES =" in result.out) is has_traceback
 

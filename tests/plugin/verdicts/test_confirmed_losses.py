@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.inputs.balancer_pair import HAPROXY, write_pair
 from tests.support.manifests import validate
@@ -12,7 +13,7 @@ from tests.support.manifests import validate
 RUN = ["verify", "config", "--fail-on-new", "--agreement=agreement.yaml"]
 CHANGE = [*RUN, "--config-base=deployed"]
 PLAN = [*CHANGE, "--plan"]
-HEADLINE = "✕ The change takes something from today's clients"
+HEADLINE = ENGLISH("answer_loss")
 STATEMENT = "the limit on connections to port 5672 falls from 40000 to 4000"
 
 

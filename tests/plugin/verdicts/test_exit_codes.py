@@ -52,7 +52,7 @@ def test_collection_error_is_not_an_interrupt(session: Session, pytester: pytest
     pytester.makepyfile(test_other="import not_there_at_all")
     result = session(other_test, *VERIFY)
     assert result.ret == NO_VERDICT
-    assert bool(other_test) == ("INCOMPLETE: nothing failed, but" in result.stdout.str())
+    assert bool(other_test) == ("INCOMPLETE: " in result.stdout.str())
 
 
 def test_session_that_only_plans_succeeds(session: Session) -> None:
@@ -68,7 +68,7 @@ def test_lost_evidence_gives_no_verdict(session: Session, pytester: pytest.Pytes
 
 def test_rerun_hint_names_the_same_command(session: Session) -> None:
     result = session(TWO.format(whole="", two="holds()"), "-q", *VERIFY, "-k", "one", "--rmq-seed=3")
-    result.stdout.fnmatch_lines(["to repeat: rmqha verify -k one --seed=3"])
+    result.stdout.fnmatch_lines(["* rmqha verify -k one --seed=3"])
 
 
 @pytest.mark.slow

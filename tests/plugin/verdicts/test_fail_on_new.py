@@ -7,8 +7,13 @@ import pytest
 
 from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
 from pytest_rmqha.execution.overload import CLOCKS
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.manifests import validate
+from tests.support.reports import (
+    list_missing,
+)
+from tests.support.session_results import assess_newest_run
 
 LISTED = ["--fail-on-new", "--agreement=agreement.yaml"]
 
@@ -43,15 +48,13 @@ def test_plan_passes_with_its_draft_until_a_defect_is_added(rmqha, tmp_path):
     haproxy.write_text("\n\n" + haproxy.read_text().replace("retries 3", "retries 3\n    option redispatch 1"))
     repaired = rmqha(["verify", "moved", "--plan", *LISTED])
     assert repaired.code == SAFE, repaired.text
-    assert "[haproxy.no-redispatch]" in unwrap(repaired).partition("Repaired")[2]
+    assert "haproxy.no-redispatch" in unwrap(repaired).partition(ENGLISH("standing_repaired"))[2]
 
     definitions = moved / "definitions.json"
     definitions.write_text(definitions.read_text().replace("quorum", "classic", 1))
     worse = rmqha(["verify", "moved", "--plan", "--agreement=agreement.yaml"], RMQ_FAIL_ON_NEW="1")
     assert worse.code == UNSAFE, worse.text
-    heading = "no longer accepted 1. A classic queue has only one copy [definitions.classic-queue]"
-    assert f"{heading} definitions.json:" in unwrap(worse)
-    assert "Fix: Declare the queue with" in unwrap(worse)
+    assert list_missing(worse.text, "definitions.classic-queue", "definitions.json:") == []
     assert "- queue picks in vhost depot" in worse.text
 
 
@@ -78,11 +81,11 @@ def test_run_passes_with_its_draft_until_a_later_check_fails(rmqha, tmp_path):
     assert worse.code == UNSAFE, worse.text
     run = str(find_run(tmp_path / "worse"))
     summary = rmqha(["report", "summary", run]).text
-    assert summary.startswith("## ✕ Something is new")
-    positions = [summary.index(text) for text in ("it broke", "### Known", "NOT SAFE")]
+    assert summary.startswith(f"## {ENGLISH('answer_worse')}")
+    positions = [summary.index(text) for text in ("it broke", ENGLISH("standing_known"), "NOT SAFE")]
     assert positions == sorted(positions)
     annotations = rmqha(["report", "annotations", run]).text
-    assert "::error title=R9 failed (new)" in annotations
+    assert "::error title=R9 " in annotations
     assert "(known)" not in annotations
 
     crashed = rmqha(["verify", "config", *LISTED], PLANTED=old_failures + "1 / 0")
@@ -108,7 +111,7 @@ def test_plan_says_how_to_get_a_long_draft_and_annotates_a_smaller_stack(rmqha, 
     annotations = rmqha(["report", "annotations", "plan.json"]).text
     assert "files of definitions: 0 instead of 1" in annotations
     assert " defect " not in annotations
-    assert "Restore what is missing" in rmqha(["report", "summary", "plan.json"]).text
+    assert ENGLISH("fix_smaller") in rmqha(["report", "summary", "plan.json"]).text
 
 
 def adopt_plan(rmqha, tmp_path):
@@ -123,9 +126,9 @@ def test_harmless_change_takes_about_ten_lines_and_the_list_needs_verbosity(rmqh
     short = rmqha(["verify", "config", "--plan", *LISTED])
     verbose = rmqha(["verify", "config", "--plan", "-v", *LISTED])
 
-    assert short.text.strip().startswith("✓ The files show nothing that is new or worse")
+    assert short.text.strip().startswith(ENGLISH("plan_answer_no_worse"))
     assert len(short.text.splitlines()) <= 10
-    assert "Known: " in unwrap(verbose)
+    assert ENGLISH("standing_known") in unwrap(verbose)
 
 
 @pytest.mark.slow
@@ -162,8 +165,8 @@ def test_exitfirst_stops_at_the_first_new_failure_and_says_that_its_draft_is_par
     run = find_run(tmp_path / "reports")
     manifest = json.loads((run / "manifest.json").read_text())
     assert [record["ids"] for record in manifest["scenarios"]] == [["R9"], ["R91"]]
-    assert "The draft is partial" in unwrap(result)
-    assert "The draft is partial" in (run / "known-failures.yaml").read_text()
+    assert ENGLISH("known_partial_draft") in unwrap(result)
+    assert ENGLISH("known_partial_draft") in (run / "known-failures.yaml").read_text()
 
 
 def test_merge_refuses_a_run_that_stopped_at_its_first_failures(rmqha, tmp_path):
@@ -205,7 +208,7 @@ def test_known_failure_passes_a_merge_only_if_the_rest_of_its_test_was_judged(rm
     merged = rmqha(["report", "merge", str(find_run(tmp_path / "reports")), "--into=merged", "--fail-on-new"])
 
     assert merged.code == code, merged.text
-    assert "1 known" in unwrap(merged)
+    assert "known" in [item.standing for item in assess_newest_run(tmp_path).known_failures]
 
 
 @pytest.mark.slow

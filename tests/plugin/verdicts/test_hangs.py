@@ -8,6 +8,7 @@ import pytest
 from pytest_rmqha.model.releases.known_hangs import UNANNOUNCED_LEADER
 from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.report.allure.verdict import RESULT_FILE, write_verdict
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import WAIT_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest
@@ -140,7 +141,6 @@ def test_summary_document_and_allure_give_both_waits_and_call_them_bounds(run, t
     environment = (tmp_path / "allure" / "environment.properties").read_text()
     allure = json.loads((tmp_path / "allure" / RESULT_FILE).read_text())["descriptionHtml"]
     for report in (summary, first_page, allure):
-        assert "with default settings would have waited at most 14 s, a bound that follows" in report
+        assert ENGLISH("wait_at_most", time="14 s") in report
     for report in (summary, document, environment):
-        assert "its delivery would have taken at most 65 s" in report
-    assert "1.0 s  <= 14.0 s  passed" in summary
+        assert ENGLISH("wait_at_most", time="65 s") in report

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.plugin.verdicts.test_power_cuts import WITH_STACK
 from tests.support.inputs.balancer_pair import COMPARISON, HAPROXY, write_pair
@@ -39,16 +39,17 @@ def test_run_is_undecided_until_the_draft_of_the_plan_is_in_the_agreement(sessio
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert assess(manifest).exit_code == assess(merge([manifest], "merged")).exit_code == NO_VERDICT
-    assert format_final_lines(assess(manifest))[-1].startswith("UNDECIDED: no scenario failed, but the copy relies on")
+    assert assess(manifest).verdict == "undecided"
+    assert assess(manifest).find_open(OpenReason.UNCONFIRMED)
     assert "user balancer-check on mq1, variable BROKER_CHECK on east" in (folder / DOCUMENT).read_text()
-    assert "Expected verdict: UNDECIDED." in plan
+    assert "UNDECIDED" in plan
 
     draft = plan[plan.index("known_failures:") :].partition("\n\n")[0]
     Path("agreement.yaml").write_text(draft.replace("TODO", "Network team"))
     result, manifest, folder = run("--rmq-agreement=agreement.yaml")
 
     assert (result.ret, assess(manifest).exit_code) == (pytest.ExitCode.OK, SAFE)
-    assert "Accepted by Network team" in (folder / DOCUMENT).read_text()
+    assert "Network team" in (folder / DOCUMENT).read_text()
 
 
 @pytest.mark.slow
@@ -58,4 +59,4 @@ def test_only_deployed_files_vouch_for_it_in_a_pull_request(run):
 
     assert (assess(alone).exit_code, assess(with_base).exit_code) == (NO_VERDICT, SAFE)
     assert result.ret == pytest.ExitCode.OK
-    assert format_final_lines(assess(with_base))[-1].startswith("UNDECIDED")
+    assert assess(with_base).verdict == "undecided"

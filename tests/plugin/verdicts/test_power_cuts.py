@@ -9,9 +9,8 @@ from pytest_rmqha.plugin.output.allure_view import render_scenario
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.document import build_document
-from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES
 from pytest_rmqha.report.terminal.comparison import format_comparison
-from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest
@@ -20,6 +19,10 @@ from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
 from pytest_rmqha.results.verdict.open_items import OpenReason
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
+from tests.support.reports import (
+    list_figures,
+    render_last_line,
+)
 
 AGREED = """
 recovery_points: [{pattern: ^log, seconds: 30, reason: replayed}]
@@ -90,13 +93,8 @@ def test_accepted_recovery_point_is_a_condition_of_its_own_and_no_outage(run):
     _, sound = run('@pytest.mark.rmq_scenario("G20")\ndef test_cut(): holds()')
 
     assert result.ret == pytest.ExitCode.OK
-    final = (
-        "SAFE with conditions: a power cut loses messages within the agreed recovery point (G20). "
-        "40 confirmed messages were lost, as agreed. Longest outage: 12.0 s. *"
-    )
-    result.stdout.fnmatch_lines(
-        ["* 40 (allowed)  12.0 s  accepted", f"accepted recovery point: G20: {ACCEPTED}", final]
-    )
+    result.stdout.fnmatch_lines(["SAFE with conditions: *"])
+    assert {40, 12} <= set(list_figures(render_last_line(stored.manifest)))
     reports = {
         "summary": result.stdout.str(),
         "sign-off": read_document(stored),
@@ -114,10 +112,10 @@ def test_accepted_recovery_point_is_a_condition_of_its_own_and_no_outage(run):
 def test_recovery_point_and_deviation_are_named_apart(run):
     slow = 'judge(Verdict(Outcome.BROKEN, "healthy", "slow", (), 150, 120, "boot"))'
 
-    result, _ = run(CUT.format(age=2, more=slow))
+    _, stored = run(CUT.format(age=2, more=slow))
 
-    final = "SAFE with conditions: * recovery point (G20); 1 failure accepted as a deviation (G20). *"
-    result.stdout.fnmatch_lines(["accepted recovery point: G20: *", "accepted deviation: G20: slow*", final])
+    assert assess(stored.manifest).verdict == "conditions"
+    assert [check.accepted_as for check in stored.manifest.scenarios[0].checks] == ["recovery point", "deviation"]
 
 
 @pytest.mark.slow
@@ -137,9 +135,9 @@ def test_waived_power_cuts_leave_the_run_safe_and_are_named(run):
 
     assert result.ret == pytest.ExitCode.OK
     assert [entry.ids for entry in stored.manifest.scenarios] == [("G3",)]
-    assert format_final_lines(assess(stored.manifest))[-1].startswith("SAFE: ")
-    assert "Power cuts are waived by --rmq-disks=off" in format_final_lines(assess(stored.manifest))[-1]
-    assert "Power cuts are waived" in read_document(stored)
+    assert assess(stored.manifest).verdict == "safe"
+    assert ENGLISH("power_cuts_waived") in render_last_line(stored.manifest)
+    assert ENGLISH("power_cuts_waived") in read_document(stored)
     assert list_limits(stored) == ["limit_no_power"] * 2
 
 
@@ -150,11 +148,11 @@ def test_machine_without_disks_leaves_the_run_incomplete_also_when_merged_or_sto
     as_stored_earlier["left_out"][0]["code"] = "not_applicable"
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["not tested: power cuts, because no loop devices*", "INCOMPLETE: *"])
-    assert "waive them with --disks=off" in read_document(stored)
+    result.stdout.fnmatch_lines(["*no loop devices*", "INCOMPLETE: *"])
+    assert "--disks=off" in read_document(stored)
     for manifest in (stored.manifest, merge([stored.manifest], "merged"), parse_manifest(as_stored_earlier)):
         assert assess(manifest).exit_code == NO_VERDICT
-        assert "want of disks (G20), which --rmq-disks=off waives" in format_final_lines(assess(manifest))[-1]
+        assert assess(manifest).find_open(OpenReason.NO_DISKS).ids == ("G20",)
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from tests.plugin.bad_input import machine
 from tests.support.features import of_commands, of_feature
 from tests.support.inputs.small_deployments import MINORITY, write_deployment, write_files
+from tests.support.session_results import assess_newest_run
 
 MIRRORS = "definitions.mirrored-queues"
 RELEASE = "deployment.release-loses-messages"
@@ -74,14 +75,16 @@ def test_stated_release_with_a_known_loss_is_not_safe(tmp_path, verify, version,
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "verdict"),
-    [of_feature("upgrade", "4.0.5", "NOT SAFE"), of_feature("upgrade", "4.0.7", "unknown until a run")],
+    [of_feature("upgrade", "4.0.5", "NOT SAFE"), of_feature("upgrade", "4.0.7", None)],
 )
 def test_upgrade_is_judged_by_the_patch_release_of_its_target(tmp_path, target, verdict):
     stack = write_stack(tmp_path, "3.13.7")
 
-    plan = machine.run("rmqha", ["upgrade", str(stack), f"--to={target}", "--plan"], tmp_path, {})
+    plan = machine.run(
+        "rmqha", ["upgrade", str(stack), f"--to={target}", "--plan", "--json"], tmp_path, {}, machine.keep_interpreter
+    )
 
-    assert f"Expected verdict: {verdict}." in plan.out
+    assert json.loads(plan.out)["expected_verdict"] == verdict
 
 
 @pytest.mark.slow
@@ -89,23 +92,23 @@ def test_defect_fails_a_run_of_another_scenario_and_names_its_line(tmp_path, ver
     result = verify(write_stack(tmp_path, "3.13.7", mirrored=True), "--scenario=G14")
 
     assert result.code == 1
-    assert " 1. Mirrored queues can lose confirmed messages\n    export.json:" in result.out
-    assert "Seen: in the files; no failure under a fault was traced to it (G25)" in result.out
-    assert "NOT SAFE: 1 scenario failed (G25)" in result.out
+    assessment = assess_newest_run(tmp_path / "reports")
+    assert (assessment.failed, [cause.rule for cause in assessment.causes]) == (("G25",), [MIRRORS])
+    assert "export.json:" in result.out
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", of_commands(["verify", "fix"]))
 def test_drafted_deviation_accepts_the_defect_once_it_is_filled_in(tmp_path, verify, command):
     stack = write_stack(tmp_path, "3.13.7", mirrored=True)
-    plan = machine.run("rmqha", [command, str(stack), "--plan"], tmp_path, {})
+    plan = machine.run("rmqha", [command, str(stack), "--plan"], tmp_path, {}, machine.keep_interpreter)
     draft = re.search(r"^deviations:\n(  - .*\n)+", plan.out, re.MULTILINE)[0]
 
     unfilled = verify(stack, "--scenario=G25", agreement=draft)
     filled = verify(stack, "--scenario=G25", agreement=draft.replace("TODO", "Messaging team"))
 
     assert unfilled.code == 4
-    assert "accepted until" in " ".join(filled.out.split())
+    assert "Messaging team" in " ".join(filled.out.split())
     assert judge_as_whole_gate(tmp_path) is RunVerdict.CONDITIONS
 
 

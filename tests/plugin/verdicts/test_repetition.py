@@ -6,7 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.runs.manifest import read_manifest
+from tests.support.reports import (
+    list_missing,
+)
 
 BODY = """
 import contextlib, json, pathlib
@@ -212,12 +216,7 @@ def test_reports_say_that_an_experiment_was_repeated(session, test):
     result = session(BODY + test.format(cases=["once"]), "--junitxml=junit.xml")
 
     assert result.ret == 0
-    result.stdout.fnmatch_lines(
-        [
-            "repeated: *: run a second time, because pytest-rmqha failed before the first fault (GET nodes*",
-            "* 1 scenario was repeated, because pytest-rmqha failed before its first fault.*",
-        ]
-    )
+    assert list_missing(result.stdout.str(), "GET nodes: ReadTimeout", ENGLISH.count("n_repeated", 1)) == []
     [document] = Path("reports").glob("*/verdict.html")
     assert "GET nodes: ReadTimeout" in document.read_text(encoding="utf-8")
     assert 'errors="0" failures="0"' in Path("junit.xml").read_text()

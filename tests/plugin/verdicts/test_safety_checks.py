@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.deployment.shipped import suites_folder
-from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.verdict.assessment import assess
@@ -114,9 +113,6 @@ def test_withheld_fault_leaves_its_promise_open_also_after_a_merge(run):
 
     [left_out] = manifest.left_out
     assert assess(manifest).exit_code == 3 and not manifest.outages
-    assert format_final_lines(assess(manifest))[-1].startswith(
-        "INCOMPLETE: nothing failed, but 1 scenario was left out"
-    )
     assert manifest.exit_status == 1 and "ended" not in [item.why for item in assess(manifest).open]
     assert (manifest.scenarios, left_out.code, left_out.reason) == ([], "withheld", "it would also reach vrrp:database")
     for result in map(assess, (manifest, merge([manifest], "merged"))):

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.reports import (
+    list_figures,
+)
 from tests.support.session_results import read_single_manifest
 
 SCENARIOS = """
@@ -85,4 +88,4 @@ def test_only_experiments_under_load_depend_on_the_agreed_load(session, pytester
 
     outcomes = {record["measured"]["play"]: record["outcome"] for record in read_single_manifest(pytester)["scenarios"]}
     assert outcomes == {"loaded": outcome, "plain": "passed"}
-    result.stdout.fnmatch_lines(["load asked: 1,000 messages/s *", f"load achieved: {rate} messages/s *"])
+    assert {1000, rate} <= set(list_figures(result.stdout.str()))

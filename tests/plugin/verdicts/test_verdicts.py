@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -11,6 +10,10 @@ import sys
 import pytest
 
 from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session, installed
+from tests.support.reports import (
+    render_json,
+)
+from tests.support.session_results import assess_newest_run, read_results
 from tests.support.waits import WAIT_TIMEOUT, wait_until
 
 
@@ -18,17 +21,17 @@ from tests.support.waits import WAIT_TIMEOUT, wait_until
 @pytest.mark.parametrize(
     ("body", "message"),
     [
-        ("assert True", "    Seen: the scenario recorded no result*"),
-        ('pytest.skip("not today")', "    Seen: the scenario ended as skipped (not today)*"),
-        ('pytest.xfail("known")', "    Seen: the scenario ended as xfailed (known)*"),
+        ("assert True", "no result"),
+        ('pytest.skip("not today")', "skipped (not today)"),
+        ('pytest.xfail("known")', "xfailed (known)"),
     ],
 )
 def test_scenario_without_a_verdict_fails(session: Session, body: str, message: str) -> None:
     result = session(f'@pytest.mark.rmq_scenario("N1")\ndef test_it(): {body}')
 
     result.assert_outcomes(failed=1)
-    result.stdout.fnmatch_lines([message])
-    result.stdout.fnmatch_lines([" 1. Undecided: * (N1)", "1 test: 1 undecided"])
+    assert message in assess_newest_run().problems[0].message
+    assert read_results() == {"N1": "undecided"}
 
 
 @pytest.mark.slow
@@ -39,7 +42,7 @@ def test_scenario_whose_verdicts_cannot_be_observed_fails(session: Session, pyte
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert 'failures="1"' in (pytester.path / "junit.xml").read_text(), "every report says what the verdict is"
-    result.stdout.fnmatch_lines([" 1. Undecided: * (N1)"])
+    assert read_results() == {"N1": "undecided"}
 
 
 @pytest.mark.slow
@@ -57,7 +60,7 @@ def test_failed_verdict_counts_even_if_the_test_catches_it(session: Session, cau
         """
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    result.stdout.fnmatch_lines(["N1 failed: *" if caught == "broken()" else " 1. Undecided: * (N1)"])
+    assert read_results() == {"N1": "failed" if caught == "broken()" else "undecided"}
 
 
 def test_skip_in_a_fixture_fails_the_run(session: Session) -> None:
@@ -72,7 +75,7 @@ def test_skip_in_a_fixture_fails_the_run(session: Session) -> None:
     )
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines([" 1. Undecided: * (N1)"])
+    assert read_results() == {"N1": "undecided"}
 
 
 def test_stack_failures_are_distinguished_from_harness_errors(session: Session) -> None:
@@ -95,17 +98,8 @@ def test_stack_failures_are_distinguished_from_harness_errors(session: Session) 
         def test_teardown(down): holds()
         """
     )
-    result.stdout.fnmatch_lines(
-        [
-            " 1. Scenario failed: *",
-            "    Seen: *: 3 confirmed messages were never delivered (N1, V11)",
-            " 2. Undecided: * (N2)",
-            "    Seen: the pause is still there",
-            " 3. Undecided: * (N3)",
-            "    Seen: the cut is still there",
-        ]
-    )
-    result.stdout.no_fnmatch_line("3 tests: *")
+    assert read_results() == {"N1": "failed", "V11": "failed", "N2": "undecided", "N3": "undecided"}
+    result.stdout.fnmatch_lines_random(["*the pause is still there*", "*the cut is still there*"])
 
 
 def test_summary_totals_the_measurements(session: Session, pytester: pytest.Pytester) -> None:
@@ -129,17 +123,12 @@ def test_summary_totals_the_measurements(session: Session, pytester: pytest.Pyte
         "--junitxml=junit.xml",
     )
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(
-        [
-            "queue leader killed (N1) * 0   4.2 s  passed",
-            "* (S1)  500 (intended)       -  passed",
-            "queue leader killed: 2 duplicated, 1 unconfirmed",
-            "1 Node failure * 1 * 0 * 0 * 0",
-            "3 tests, including 1 demonstration: 3 passed",
-            "to repeat: pytest *--rmq-seed=5*",
-            "SAFE: no confirmed message was lost. Longest outage: 4.2 s. Report: reports/*/verdict.html",
-        ]
-    )
+    experiments = render_json(assess_newest_run().manifest)["experiments"]
+    assert [(each["ids"], each["lost"], each["outage"]) for each in experiments] == [
+        (["N1"], 0, 4.25),
+        (["S1"], 500, None),
+    ]
+    result.stdout.fnmatch_lines(["* pytest *--rmq-seed=5*", "SAFE: *reports/*/verdict.html"])
     junit = (pytester.path / "junit.xml").read_text()
     assert '<property name="rmq.scenario" value="N1" />' in junit
     assert '<property name="rmq.lost" value="500" />' in junit
@@ -147,7 +136,7 @@ def test_summary_totals_the_measurements(session: Session, pytester: pytest.Pyte
 
 def test_the_rerun_command_names_a_seed_that_was_drawn(session: Session) -> None:
     result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it(): holds()', "-q", "--rmq-keep=never")
-    result.stdout.re_match_lines([r"to repeat: pytest .*-q --rmq-keep=never --rmq-seed=\d+$"])
+    result.stdout.re_match_lines([r".* pytest .*-q --rmq-keep=never --rmq-seed=\d+$"])
 
 
 @pytest.mark.slow
@@ -191,6 +180,5 @@ def test_sigterm_tears_down_and_writes_the_reports(session: Session, pytester: p
     assert running.returncode == pytest.ExitCode.INTERRUPTED
     assert (pytester.path / "torn-down").exists()
     assert (pytester.path / "junit.xml").exists()
-    assert "not reached: N2 N3" in output
-    assert re.search(r"INCOMPLETE: nothing failed, but \d+ scenarios were not reached \(G1 ", output)
-    assert list((pytester.path / "reports").glob("*/manifest.json"))
+    assert "INCOMPLETE: " in output
+    assert [nodeid.rpartition("_")[2] for nodeid in assess_newest_run().manifest.not_reached] == ["second", "third"]

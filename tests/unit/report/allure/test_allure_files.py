@@ -16,6 +16,7 @@ from pytest_rmqha.report.allure import allure
 from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).resolve().parents[4]
+PRODUCT, INFRASTRUCTURE, NO_EVIDENCE, NOT_CARRIED_OUT, _, UNEXPECTED = (entry["name"] for entry in allure.categories())
 pytestmark = pytest.mark.xdist_group("allure")  # one session's results are read by all
 SESSION = """
 import threading
@@ -77,7 +78,7 @@ def labels(result: dict[str, Any], name: str) -> list[str]:
 def test_a_scenario_is_labelled_with_its_chapter_and_ids(results: dict[str, dict[str, Any]]) -> None:
     passing = results["test_green"]
 
-    assert labels(passing, "epic") == ["Scenarios that the stack must pass"]
+    assert labels(passing, "epic") == [allure.EPICS["promise"]]
     assert labels(passing, "feature") == ["1 Node failure"]
     assert labels(passing, "story") == ["N1 SIGKILL the leader", "N5"]
     assert labels(passing, "tag") == ["N1", "N5", "promise"]
@@ -90,7 +91,7 @@ def test_actions_are_steps_and_attachments_keep_their_types(results: dict[str, d
     passing = results["test_green"]
 
     steps = [step["name"] for step in passing["steps"]]
-    assert steps == ["inject “rmq2 killed” and observe its effect", "heal “rmq2 killed” and observe that it is gone"]
+    assert steps == [allure.STEPS[action].format("rmq2 killed") for action in ("inject", "heal")]
     assert {a["name"]: a["type"] for a in passing["attachments"]} == {
         "ledger.txt": "text/plain",
         "figures.json": "application/json",
@@ -112,11 +113,11 @@ def test_nothing_is_recorded_from_another_thread(results: dict[str, dict[str, An
 @pytest.mark.parametrize(
     ("error", "category"),
     [
-        ("InvariantNotUpheld", "Product: the stack under test is not safe"),
-        ("AssertionError", "Product: the stack under test is not safe"),
-        ("NoVerdict", "Harness: undecided for lack of evidence"),
-        ("StackNotUp", "Infrastructure: the stack or a tool was unavailable"),
-        ("KeyError", "Harness: an unexpected error"),
+        ("InvariantNotUpheld", PRODUCT),
+        ("AssertionError", PRODUCT),
+        ("NoVerdict", NO_EVIDENCE),
+        ("StackNotUp", INFRASTRUCTURE),
+        ("KeyError", UNEXPECTED),
     ],
 )
 def test_failed_test_has_one_category(results: dict[str, dict[str, Any]], error: str, category: str) -> None:
@@ -140,9 +141,9 @@ class NoAnswerFromX(ToolFailed):
 @pytest.mark.parametrize(
     ("error", "category"),
     [
-        (NoAnswerFromX, "Infrastructure: the stack or a tool was unavailable"),
-        (NotHealed, "Harness: the test could not be carried out"),
-        (HarnessError, "Harness: the test could not be carried out"),
+        (NoAnswerFromX, INFRASTRUCTURE),
+        (NotHealed, NOT_CARRIED_OUT),
+        (HarnessError, NOT_CARRIED_OUT),
     ],
 )
 def test_error_subclass_gets_the_category_of_its_parent(error: type[Exception], category: str) -> None:
@@ -152,7 +153,7 @@ def test_error_subclass_gets_the_category_of_its_parent(error: type[Exception], 
 def test_error_that_is_only_mentioned_does_not_decide_the_category() -> None:
     message = f"{NoVerdict.__module__}.NoVerdict: nothing\nAnd the fault was not healed: {StackNotUp.__name__}: x"
 
-    assert first_match("broken", message) == "Harness: undecided for lack of evidence"
+    assert first_match("broken", message) == NO_EVIDENCE
 
 
 def test_category_patterns_need_no_flags_that_javascript_lacks() -> None:

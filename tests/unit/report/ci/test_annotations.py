@@ -8,7 +8,12 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
+from pytest_rmqha.report.locales.translator import CHINESE
+from pytest_rmqha.results.verdict.untested import TEXTS
 from tests.support.manifests import scenario
+from tests.support.reports import (
+    list_missing,
+)
 from tests.support.run_folders import measured, old_manifest, write_run
 
 SILENT = (
@@ -19,10 +24,6 @@ SILENT = (
 ABSENT = (
     "BROKEN the_vip_is_taken_over: not at all, budget 10 s; see lb1/keepalived.conf: nothing says track_script "
     "(no check is tracked), reference/haproxy.cfg:7: retries 0"
-)
-UNTESTED = (
-    "real servers and their network; power cuts; your application; "
-    "other protocols (messages were tracked only over AMQP 0-9-1); scenarios of the nightly profile (1)"
 )
 
 
@@ -55,13 +56,13 @@ def test_github_annotation_points_at_the_suspect_line(
         "one", failed("G2", SILENT), failed("G7", ABSENT), settings={"config": config.format(repo=checkout)}
     )
 
-    assert run_report(capsys, "annotations", write_run(tmp_path, manifest)) == (
-        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 failed::a client stayed connected 80.4 s, 100%25 too long; "
-        "heartbeat 0 s. Look at: heartbeat = 0 (0 never notices, two to three are waited)\n"
-        "::error file=ops/rmq/lb1/keepalived.conf,line=1,title=G7 failed::not at all, budget 10 s. "
-        "Look at: nothing says track_script (no check is tracked)\n"
-        f"::notice title=not tested::{UNTESTED}\n"
-    )
+    silent, absent, untested = run_report(capsys, "annotations", write_run(tmp_path, manifest)).splitlines()
+
+    assert silent.startswith("::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 ")
+    assert list_missing(silent, "a client stayed connected 80.4 s, 100%25 too long", "heartbeat = 0") == []
+    assert absent.startswith("::error file=ops/rmq/lb1/keepalived.conf,line=1,title=G7 ")
+    assert "nothing says track_script" in absent
+    assert untested.startswith("::notice ")
 
 
 def test_shared_suspect_line_is_shown_once_and_failures_come_first(
@@ -77,11 +78,10 @@ def test_shared_suspect_line_is_shown_once_and_failures_come_first(
     )
 
     first, second, _untested = out.splitlines()
-    assert first.startswith(
-        "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 V1 failed::G2: a client stayed connected 80.4 s"
-    )
-    assert "%0AV1: a client stayed connected never" in first
-    assert second == "::warning title=N2 undecided::no, engine: x"
+    assert first.startswith("::error file=ops/rmq/rabbitmq.conf,line=2,")
+    assert list_missing(first, "G2", "V1", "a client stayed connected 80.4 s", "a client stayed connected never") == []
+    assert second.startswith("::warning title=N2 ")
+    assert second.endswith("::no, engine: x")
 
 
 def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -100,9 +100,11 @@ def test_passing_run_shows_only_what_was_not_tested(
     tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     folder = write_run(tmp_path, old_manifest("one"))
-    assert run_report(capsys, "annotations", folder) == f"::notice title=not tested::{UNTESTED}\n"
+    [notice] = run_report(capsys, "annotations", folder).splitlines()
     [issue] = json.loads(run_report(capsys, "annotations", folder, "--format=gitlab"))
-    assert (issue["severity"], issue["description"]) == ("info", f"not tested: {UNTESTED}")
+
+    assert notice.startswith("::notice ") and TEXTS["servers"] in notice
+    assert issue["severity"] == "info" and TEXTS["servers"] in issue["description"]
 
 
 def test_summary_shows_the_result_the_causes_and_the_change(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -114,11 +116,10 @@ def test_summary_shows_the_result_the_causes_and_the_change(tmp_path: Path, caps
 
     out = run_report(capsys, "summary", write_run(tmp_path, manifest))
 
-    assert out.startswith("## ✕ RabbitMQ: NOT SAFE\n\nNOT SAFE: ")
-    cause = next(line for line in out.splitlines() if line.startswith("1. **"))
-    assert "a \\<b\\>\\|client stayed connected" in cause
-    assert "rabbitmq.conf:2: heartbeat = 0` (0 never notices, two to three are waited)" in cause
-    assert "<summary>rabbitmq.conf of rmq1 rmq2</summary>\n\n````diff\n-default_pass = ***\n+heartbeat = 0\n" in out
+    assert "NOT SAFE" in out.splitlines()[0]
+    assert "a \\<b\\>\\|client stayed connected" in out
+    assert list_missing(out, "rabbitmq.conf:2", "rmq1 rmq2") == []
+    assert "````diff\n-default_pass = ***\n+heartbeat = 0\n" in out
     assert "S3cret" not in out
 
 
@@ -129,10 +130,10 @@ def test_summary_names_imported_definitions_without_a_host(tmp_path: Path, capsy
     assert "<summary>export.json</summary>" in run_report(capsys, "summary", write_run(tmp_path, manifest))
 
 
-def test_the_summary_of_a_passing_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_summary_has_the_language_that_is_asked_for(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     out = run_report(capsys, "summary", write_run(tmp_path, old_manifest("one")), "--lang=zh")
-    assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every scenario passed.")
-    assert "|" not in out
+
+    assert CHINESE("verdict_safe") in out.splitlines()[0]
 
 
 def test_the_summary_of_a_run_with_altered_evidence_is_not_safe(
@@ -143,11 +144,11 @@ def test_the_summary_of_a_run_with_altered_evidence_is_not_safe(
 
     out = run_report(capsys, "summary", folder)
 
-    assert "INCOMPLETE: nothing failed, but files were changed or removed after the run (timeline.jsonl)." in out
+    assert list_missing(out, "INCOMPLETE", "timeline.jsonl") == []
     assert "SAFE" not in out
 
 
 def test_an_unknown_language_of_a_run_falls_back_to_english(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert "Repeat the run" in run_report(
-        capsys, "summary", write_run(tmp_path, old_manifest("one", settings={"lang": "fr"}))
-    )
+    folder = write_run(tmp_path, old_manifest("one", settings={"lang": "fr"}))
+
+    assert run_report(capsys, "summary", folder) == run_report(capsys, "summary", folder, "--lang=en")

@@ -1,6 +1,5 @@
 """Every format shows each problem and each untested item of the manifest."""
 
-import html
 import json
 import re
 from dataclasses import replace
@@ -9,23 +8,20 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.cli.output.json_document import describe_result
 from pytest_rmqha.importers.describe import Description
 from pytest_rmqha.model.findings.difference import DifferenceKind, make_missing_part
-from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
-from pytest_rmqha.report.ci.annotations import Checkout, build_annotations, format_github, format_gitlab
-from pytest_rmqha.report.ci.markdown import format_markdown
-from pytest_rmqha.report.html import page
+from pytest_rmqha.model.findings.notes import CONDITION, NOT_TESTED, Note
 from pytest_rmqha.report.html.cover import build_cover
 from pytest_rmqha.report.html.document import build_document
-from pytest_rmqha.report.terminal.summary import format_summary
-from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, Reason, requires_profile
+from pytest_rmqha.results.model import NO_MESSAGE, Check, Deselected, Error, Reason, requires_profile
 from pytest_rmqha.results.runs import manifest as manifests
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
+from tests.support import reports
 from tests.support.manifests import validate
-from tests.support.summaries import LOSS, make_failed_record, make_record
+from tests.support.sample_runs import CONDITION_NOTE, DEVIATION, LONG_STALL, RUNS
+from tests.support.summaries import LOSS, make_failed_record, make_manifest, make_record
 
 OLD_RUNS = Path(__file__).parents[2] / "results" / "runs" / "old_runs"
 UNMEASURED = Check("stalls", "undecided", "the stall was not measured")
@@ -40,10 +36,6 @@ DEPLOYMENT = Description(
     substitutions=tuple(f"Routine substitution {number}." for number in range(8)),
     orchestrator="Kubernetes",
 )
-
-
-def make_manifest(*records, **fields):
-    return Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **fields})
 
 
 def leave_out(name, reason):
@@ -88,10 +80,10 @@ EXPECTED_PROBLEMS = {
     "exceptions": [
         "54 were lost",
         "rmq2 did not rejoin",
-        "an exception was raised without a message",
+        NO_MESSAGE,
         "the stall was not measured",
         "the stall was not measured",
-        "an exception was raised without a message",
+        NO_MESSAGE,
         "no loss was seen",
         "Also: rmq3 crashed",
     ],
@@ -100,37 +92,20 @@ EXPECTED_PROBLEMS = {
 }
 
 
-def render_html(manifest, folder):
-    """Return the text after the first page, which may clip its lists."""
-    page.write(manifest, folder)
-    _, _, sections = (folder / "verdict.html").read_text(encoding="utf-8").partition("</nav>")
-    return html.unescape(re.sub("<[^>]+>", " ", sections))
-
-
-def render_json(manifest, folder):
-    document = describe_result(assess(manifest), folder, "verify")
+def render_json_lists(manifest):
+    document = reports.render_json(manifest)
     return json.dumps([document["problems"], document["untested"]], ensure_ascii=False).replace('\\"', '"')
 
 
-def render_github(manifest, folder):
-    checkout = Checkout("", folder)
-    return format_github(build_annotations(assess(manifest), checkout), checkout).replace("%25", "%")
-
-
-def render_gitlab(manifest, folder):
-    checkout = Checkout("", folder)
-    issues = json.loads(format_gitlab(build_annotations(assess(manifest), checkout), checkout))
-    return " ".join(issue["description"] for issue in issues)
-
-
 FORMATS = {
-    "terminal": lambda manifest, folder: " ".join(format_summary(assess(manifest), None, width=1000, verbose=True)),
-    "json": render_json,
-    "html": render_html,
-    "markdown": lambda manifest, folder: format_markdown(build_document(manifest, folder, "en")).replace("\\", ""),
-    "github": render_github,
-    "gitlab": render_gitlab,
+    "terminal": lambda manifest: reports.render_terminal(manifest, verbose=True),
+    "json": render_json_lists,
+    "html": reports.render_later_pages,  # the first page may clip its lists
+    "markdown": reports.render_markdown_text,
+    "github": lambda manifest: reports.render_github(manifest).replace("%25", "%"),
+    "gitlab": lambda manifest: " ".join(issue["description"] for issue in reports.render_gitlab(manifest)),
 }
+VERDICT = re.compile("NOT SAFE|SAFE with conditions|SAFE|UNDECIDED|INCOMPLETE")
 
 
 def list_wanted_texts(manifest):
@@ -144,10 +119,10 @@ def list_wanted_texts(manifest):
 
 @pytest.mark.parametrize("render", FORMATS.values(), ids=FORMATS)
 @pytest.mark.parametrize("sample", [*SAMPLES, "format-1", "format-2", "format-3"])
-def test_format_shows_every_item(tmp_path, render, sample):
+def test_format_shows_every_item(render, sample):
     manifest = SAMPLES.get(sample) or manifests.read_manifest(OLD_RUNS / sample, asked_by="the test")
 
-    text = " ".join(render(manifest, tmp_path).split())
+    text = " ".join(render(manifest).split())
 
     assert collect_untested(manifest)
     assert [wanted for wanted in list_wanted_texts(manifest) if wanted not in text] == []
@@ -196,7 +171,60 @@ def test_first_page_prefers_what_is_untested_to_substitutions(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["terminal", "html", "markdown"])
-def test_warning_about_the_files_reaches_the_reports(tmp_path, name):
+def test_warning_about_the_files_reaches_the_reports(name):
     warning = "haproxy.cfg:9: the run generates a certificate instead"
 
-    assert warning in FORMATS[name](make_manifest(make_record("N1"), preflight=[warning]), tmp_path)
+    assert warning in FORMATS[name](make_manifest(make_record("N1"), preflight=[warning]))
+
+
+@pytest.mark.parametrize(
+    ("name", "verdict", "exit_code"),
+    [
+        ("sound", "SAFE", 0),
+        ("conditions", "SAFE with conditions", 0),
+        ("failing", "NOT SAFE", 1),
+        ("undecided", "UNDECIDED", 3),
+        ("incomplete", "INCOMPLETE", 2),
+        ("no-start", "NOT SAFE", 1),
+        ("refused", "INCOMPLETE", 4),
+        ("harmless-change", "NOT SAFE", 0),
+        ("harmful-change", "NOT SAFE", 1),
+    ],
+)
+def test_every_summary_has_the_verdict_of_the_run(name, verdict, exit_code):
+    """A renewed snapshot could hide a wrong verdict; this cannot."""
+    run = RUNS[name]
+
+    assert (reports.render_json(run)["verdict"], assess(run).exit_code) == (verdict, exit_code)
+    for form, render in reports.SUMMARIES.items():
+        words = set(VERDICT.findall(render(run)))
+        assert verdict in words, form
+        assert words - {verdict} <= {"UNDECIDED"}, form  # that is also the result of a row
+
+
+@pytest.mark.parametrize("render", reports.SUMMARIES.values(), ids=reports.SUMMARIES)
+def test_every_summary_has_what_makes_the_verdict_conditional(render):
+    statement, _, _ = CONDITION_NOTE.text.partition(". ")
+    wanted = [statement, *CONDITION_NOTE.names, DEVIATION.scenario, LONG_STALL.message]
+
+    assert reports.list_missing(render(RUNS["conditions"]), *wanted) == []
+
+
+@pytest.mark.parametrize("render", reports.SUMMARIES.values(), ids=reports.SUMMARIES)
+def test_every_summary_has_the_loss_of_a_failing_run(render):
+    text = render(RUNS["failing"])
+
+    assert 96 in reports.list_figures(text)
+    assert not reports.claims_no_loss(text)
+
+
+@pytest.mark.parametrize("name", [*reports.SUMMARIES, "html", "github", "gitlab"])
+def test_no_report_shows_a_password(name):
+    text = "amqp://load:hunter2@vip was refused"
+    check = Check("x", "failed", text, locations=(Location("a.cfg", 1, text, text, text),), findings=(text,))
+    record = replace(make_failed_record("N1", check), notes=(Note(CONDITION, text, (text,)),))
+
+    report = (FORMATS | reports.SUMMARIES)[name](make_manifest(record))
+
+    assert "amqp://load:***@vip" in report
+    assert "hunter2" not in report

@@ -5,6 +5,10 @@ import json
 import pytest
 
 from pytest_rmqha import cli
+from tests.support.reports import (
+    list_figures,
+    list_missing,
+)
 
 
 @pytest.fixture
@@ -34,17 +38,19 @@ def test_new_defect_comes_first_and_a_known_one_has_no_annotation(annotate, defe
     risk = defect | {"kind": "risk", "line": None, "depends_on": "the clients"}
     new = defect | {"subject": "added", "is_new": True, "promise": "G3"}
 
-    assert annotate(defects=[known, risk, new]).splitlines() == [
-        "::error file=config/definitions.json,line=4,title=new defect [r] added::one copy. G3 is expected to fail",
-        "::warning file=config/definitions.json,line=1,title=risk [r]::one copy; the harm depends on the clients",
-    ]
+    error, warning = annotate(defects=[known, risk, new]).splitlines()
+
+    assert error.startswith("::error file=config/definitions.json,line=4,")
+    assert list_missing(error, "[r]", "added", "one copy", "G3") == []
+    assert warning.startswith("::warning file=config/definitions.json,line=1,")
+    assert "the clients" in warning
 
 
 def test_annotations_are_capped(annotate, defect):
     lines = annotate(defects=[defect | {"subject": f"queue {number}"} for number in range(6300)]).splitlines()
 
     assert len(lines) == 10
-    assert "6291 more annotations" in lines[-1]
+    assert 6291 in list_figures(lines[-1])
 
 
 def test_annotation_has_the_title_the_remedy_and_the_words_of_the_promise(annotate, defect):
@@ -52,11 +58,7 @@ def test_annotation_has_the_title_the_remedy_and_the_words_of_the_promise(annota
 
     _, _, text = annotate(defects=[defect]).strip().rpartition("::")
 
-    assert text.split("%0A") == [
-        "A queue is lost.",
-        'one copy. G3 is expected to fail ("enough replicas")',
-        "Fix: Mirror it.",
-    ]
+    assert list_missing(text, "A queue is lost", "one copy", "G3", "enough replicas", "Mirror it.") == []
 
 
 def test_gitlab_keeps_two_subjects_on_one_line_apart(annotate, defect):
@@ -70,7 +72,10 @@ def test_gitlab_keeps_two_subjects_on_one_line_apart(annotate, defect):
 
 def test_file_outside_the_repository_is_named_in_the_text(annotate, defect):
     error = defect | {"file": "/srv/haproxy.cfg", "severity": "error", "rule": ""}
-    assert annotate(errors=[error]) == "::error title=invalid configuration::/srv/haproxy.cfg:4: one copy\n"
+    [line] = annotate(errors=[error]).splitlines()
+
+    assert line.startswith("::error title=")
+    assert line.endswith("::/srv/haproxy.cfg:4: one copy")
 
 
 def test_name_of_a_queue_cannot_begin_a_workflow_command(annotate, defect):
@@ -80,7 +85,7 @@ def test_name_of_a_queue_cannot_begin_a_workflow_command(annotate, defect):
 
 def test_plan_without_findings_gets_an_error_only_if_it_failed(annotate):
     assert annotate(exit_code=0) == ""
-    assert annotate(exit_code=4).startswith("::error title=the plan failed::The plan exited with 4.")
+    assert annotate(exit_code=4).startswith("::error ")
 
 
 @pytest.mark.parametrize("content", [b"", b"\xff", b"[]", b"{}", b'{"exit_code": 1, "verdict": "NOT SAFE"}'])
@@ -89,4 +94,4 @@ def test_other_file_is_refused(tmp_path, capsys, content):
     file.write_bytes(content)
 
     assert cli.main(["report", "annotations", str(file)]) == 2
-    assert "which is not a plan" in " ".join(capsys.readouterr().err.split())
+    assert file.name in capsys.readouterr().err

@@ -1,92 +1,98 @@
-"""The terminal summary and the sign-off document report the same figures and the same problems."""
-
-from __future__ import annotations
+"""All summaries report the same figures and the same problems."""
 
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.report.ci.markdown import format_markdown
-from pytest_rmqha.report.html import page
-from pytest_rmqha.report.html.cover import build_cover
-from pytest_rmqha.report.html.document import build_document
-from pytest_rmqha.results.model import Check, Error, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import Check, Error
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.causes import CauseKind
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
-from tests.support.summaries import LOSS, make_failed_record, make_record, read_first_row, summarise
+from tests.support.reports import (
+    SUMMARIES,
+    claims_no_loss,
+    list_figures,
+    render_json,
+    render_last_line,
+    render_later_pages,
+    render_markdown_text,
+    render_terminal,
+)
+from tests.support.summaries import LOSS, make_failed_record, make_manifest, make_record
 
 NO_LOSS = Check("nothing_confirmed_is_lost", "passed", "", 0, "messages", 0, total=90)
 STALL = Check("publishing_stalls_for_at_most", "passed", "", 12.0, "s", 15)
 DEMONSTRATED = make_record("N15", DEMONSTRATION, play="kill", outage=90.0, lost=500)
 
-
-def render(folder: Path, *records: ScenarioRecord) -> tuple[list[str], str]:
-    """Return the headline figures and the markup."""
-    doc = page.write(Manifest(run="r", settings={}, scenarios=list(records), left_out=[]), folder)
-    assert doc.describe_counts() in summarise(*records, verbose=True)
-    return [figure.value for figure in build_cover(doc).figures], (folder / "verdict.html").read_text(encoding="utf-8")
+each_summary = pytest.mark.parametrize("render", SUMMARIES.values(), ids=SUMMARIES)
 
 
-def test_the_outage_of_a_promise_counts_if_a_demonstration_shares_its_experiment(tmp_path: Path) -> None:
+@each_summary
+def test_the_outage_of_a_promise_counts_if_a_demonstration_shares_its_experiment(render):
     promise = replace(make_record("N1", play="kill", outage=90.0, lost=500), checks=(NO_LOSS, STALL))
-    records = promise, DEMONSTRATED, make_record("N2", play="stop", outage=0.5)
+    run = make_manifest(promise, DEMONSTRATED, make_record("N2", play="stop", outage=0.5))
 
-    assert render(tmp_path, *records)[0] == ["12.0 s", "0"]
-    assert "no confirmed message was lost. Longest outage: 12.0 s" in summarise(*records)[-1]
+    figures = list_figures(render_last_line(run) if render is render_terminal else render(run))
 
-
-def test_the_loss_of_a_promise_counts_if_a_demonstration_shares_its_experiment(tmp_path: Path) -> None:
-    records = make_failed_record("N1", replace(NO_LOSS, outcome="failed", value=7), play="kill", lost=507), DEMONSTRATED
-
-    assert render(tmp_path, *records)[0][1] == "7"
-    assert "7 confirmed messages were lost" in summarise(*records)[-1]
+    assert 12 in figures
+    assert {90, 500}.isdisjoint(figures)
 
 
-def test_a_loss_that_no_promise_forbids_is_not_shown_as_zero(tmp_path: Path) -> None:
+@each_summary
+def test_the_loss_of_a_promise_counts_if_a_demonstration_shares_its_experiment(render):
+    failed = make_failed_record("N1", replace(NO_LOSS, outcome="failed", value=73), play="kill", lost=573)
+
+    assert 73 in list_figures(render(make_manifest(failed, DEMONSTRATED)))
+
+
+@each_summary
+def test_a_loss_that_no_promise_forbids_is_not_shown_as_zero(render):
     allowed = replace(make_record("G4", play="kill", outage=1.0, lost=40), checks=(NO_LOSS,))
 
-    assert render(tmp_path, allowed)[0][1] == "40"
-    assert "40 confirmed messages were lost" in summarise(allowed)[-1]
+    text = render(make_manifest(allowed))
+
+    assert 40 in list_figures(text)
+    assert not claims_no_loss(text)
 
 
-def test_the_losses_of_a_parametrised_test_add_up(tmp_path: Path) -> None:
-    records = [replace(make_failed_record("N1", lost=3), nodeid=f"t.py::test_it[{n}]") for n in (1, 2)]
+@each_summary
+def test_the_losses_of_a_parametrised_test_add_up(render):
+    records = [replace(make_failed_record("N1", lost=31), nodeid=f"t.py::test_it[{n}]") for n in (1, 2)]
 
-    assert render(tmp_path, *records)[0][1] == read_first_row(summarise(*records)).split()[-3] == "6"
+    assert 62 in list_figures(render(make_manifest(*records)))
 
 
 @pytest.mark.parametrize("outcome", ["undecided", "harness", "failed"])
-def test_a_workload_without_confirms_has_not_lost_zero_messages(tmp_path: Path, outcome: str) -> None:
-    empty = Check("nothing_confirmed_is_lost", "undecided", "not measured: none confirmed")
-    unmeasured = replace(make_record("N1", outage=30.0), outcome=outcome, checks=(empty,))
+def test_a_workload_without_confirms_has_not_lost_zero_messages(outcome):
+    empty = Check("nothing_confirmed_is_lost", "undecided", "none was confirmed")
+    run = make_manifest(replace(make_record("N1", outage=30.0), outcome=outcome, checks=(empty,)))
 
-    assert render(tmp_path, unmeasured)[0][1] == "not measured"
-    assert read_first_row(summarise(unmeasured)).split()[-4] == "-"
+    assert [experiment["lost"] for experiment in render_json(run)["experiments"]] == [None]
+    for name, render in SUMMARIES.items():
+        assert 0 not in list_figures(render(run)), name
+        assert not claims_no_loss(render(run)), name
 
 
-def test_an_accepted_check_does_not_hide_the_error_that_failed_the_test(tmp_path: Path) -> None:
+@pytest.mark.parametrize("render", [render_terminal, render_markdown_text, render_later_pages])
+def test_an_accepted_check_does_not_hide_the_error_that_failed_the_test(render):
     accepted = replace(STALL, outcome="failed", message="stalled for long", accepted=True)
     audited = make_failed_record("N1", accepted, exception=Error("InvariantNotUpheld", "rmq2 crashed"))
 
-    assert "rmq2 crashed" in render(tmp_path, audited)[1]
-    assert "    Seen: queue leader killed: rmq2 crashed (N1)" in summarise(audited)
+    assert "rmq2 crashed" in render(make_manifest(audited))
 
 
-def test_a_check_with_a_limit_does_not_hide_the_other_checks(tmp_path: Path) -> None:
-    served = Check("connections_through_the_vip", "passed", "", 12, "connections", 12, is_minimum=True)
+def test_a_check_with_a_limit_does_not_hide_the_other_checks():
+    served = Check("connections_through_the_vip", "passed", "", 47, "connections", 43, is_minimum=True)
     spread = Check("connections_are_spread", "passed", "every active broker received a share")
 
-    markup = render(tmp_path, replace(make_record("G6"), checks=(served, spread)))[1]
+    text = render_later_pages(make_manifest(replace(make_record("G6"), checks=(served, spread))))
 
-    assert "12, minimum 12" in markup and spread.message in markup
-
-
-def test_the_markdown_summary_shows_the_fix(tmp_path: Path) -> None:
-    manifest = Manifest(run="r", settings={}, scenarios=[make_failed_record("G4", LOSS)], left_out=[])
-    assert "<br>**Fix:** remove it\n" in format_markdown(build_document(manifest, tmp_path, "en"))
+    assert {47, 43} <= set(list_figures(text))
+    assert spread.message in text
 
 
-def test_undecided_check_of_a_failed_test_is_not_headed_as_a_failure() -> None:
-    lines = summarise(make_failed_record("V12", LOSS, Check("connecting", "undecided", "not judged")), width=200)
+def test_undecided_check_of_a_failed_test_is_not_counted_as_a_failure():
+    run = make_manifest(make_failed_record("V12", LOSS, Check("connecting", "undecided", "not judged")))
 
-    assert lines[lines.index("    Seen: not judged") - 1].startswith(" 2. Undecided: ")
+    assert [cause.kind for cause in assess(run).causes] == [CauseKind.FAILURE, CauseKind.UNDECIDED]
+    assert "not judged" in render_terminal(run)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import combinations
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -24,13 +23,19 @@ from pytest_rmqha.results.model import (
     Agreement,
     Check,
     Deselected,
-    Manifest,
-    ScenarioRecord,
     StackHost,
     StackLayout,
 )
+from pytest_rmqha.results.verdict.untested import TEXTS
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
-from tests.support.summaries import LOSS, make_failed_record, make_record
+from tests.support.reports import (
+    list_figures,
+    list_missing,
+    render_first_page,
+    render_later_pages,
+    render_markup,
+)
+from tests.support.summaries import LOSS, make_failed_record, make_manifest, make_record
 
 KILL = make_record("N1", play="kill", outage=4.0, rate=200)
 SLOW = Check("x", "failed", "too slow", 9.0, "s", 5)
@@ -40,20 +45,7 @@ DEVIATION = AgreedDeviation("V1", "failover", 10, owner="A. Rossi", reason="old 
 KUBERNETES = Description("bus", (), "", "", orchestrator="Kubernetes")
 
 
-def make_manifest(*records: ScenarioRecord, **fields: Any) -> Manifest:
-    return Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **fields})
-
-
-def render(folder: Path, manifest: Manifest, **options: Any) -> str:
-    page.write(manifest, folder, **options)
-    return (folder / "verdict.html").read_text(encoding="utf-8")
-
-
-def read_cover(folder: Path, manifest: Manifest, **options: Any) -> str:
-    return ParsedPage(render(folder, manifest, **options).partition("<nav")[0]).text
-
-
-def test_cover_has_everything_needed_for_sign_off(tmp_path: Path) -> None:
+def test_cover_has_everything_needed_for_sign_off() -> None:
     manifest = make_manifest(
         replace(KILL, notes=(Note("known_risk", "a race"),)),
         make_record("B3", play="restart", outage=36.0),
@@ -63,48 +55,41 @@ def test_cover_has_everything_needed_for_sign_off(tmp_path: Path) -> None:
     )
     wanted = (
         "SAFE",
-        "Kubernetes itself",
-        "from a single failure 4.0 s",
-        "confirmed messages lost 0",
-        "from several failures at once 36.0 s",
-        "Broker killed - 0 4.0 s passed",
-        "Network cut - - - not tested",
-        "Next: ",
-        "200 messages/s",
-        "cores: 2, memory: 7.7 GiB",
-        "Weaknesses (1) see section 1 a race",
-        "your application",
-        "Released by",
-        "its files cannot be verified",
+        "Kubernetes",
+        "7.7 GiB",
+        "a race",
+        TEXTS["application"],
+        ENGLISH("signed_released"),
+        ENGLISH("verify_none"),
     )
 
-    cover = read_cover(tmp_path, manifest)
+    cover = render_first_page(manifest)
 
-    assert [text for text in wanted if text not in cover] == []
-    assert "VIP 10.0.0.9 mq1 mq2" in ParsedPage(render(tmp_path, manifest)).text
+    assert list_missing(cover, *wanted) == []
+    assert {4, 36, 200} <= set(list_figures(cover))
+    assert list_missing(render_later_pages(manifest), "10.0.0.9", "mq1", "mq2") == []
 
 
-def test_cover_has_the_most_serious_problem_first_and_the_terms_of_a_deviation(tmp_path: Path) -> None:
+def test_cover_has_the_most_serious_problem_first_and_the_terms_of_a_deviation() -> None:
     failed = [make_failed_record("G1", SLOW), make_failed_record("N2", LOSS)]
     manifest = make_manifest(*failed, ACCEPTED, agreement=Agreement(deviations=(DEVIATION,)))
 
-    cover = read_cover(tmp_path, manifest)
+    cover = render_first_page(manifest)
 
-    assert "Causes, worst first (2) see section 1" in cover
     assert cover.index("my stack/topology.json:21") < cover.index(ENGLISH.title("G1"))
-    assert "V1 · accepted by A. Rossi until 2027-01-01: old switch; late VIP" in cover
+    assert list_missing(cover, "V1", "A. Rossi", "2027-01-01", "old switch", "late VIP") == []
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])
-def test_only_applied_deviations_are_listed_and_they_stay_text(tmp_path: Path, lang: str) -> None:
+def test_only_applied_deviations_are_listed_and_they_stay_text(lang: str) -> None:
     applied = replace(DEVIATION, reason=f"{HOSTILE_TEXT} old switch")
     unused = replace(DEVIATION, measure="delivery", owner="B. Bianchi")
     manifest = make_manifest(ACCEPTED, agreement=Agreement(deviations=(applied, unused)))
 
-    document = ParsedPage(render(tmp_path, manifest, lang=lang))
+    document = ParsedPage(render_markup(manifest, lang=lang))
 
     assert LANGUAGES[lang]("verdict_conditions") in document.text
-    assert "old switch A. Rossi 2027-01-01" in document.text
+    assert list_missing(document.text, "old switch", "A. Rossi", "2027-01-01") == []
     assert "Bianchi" not in document.text
     assert not FETCHING_TAGS & set(document.tags)
 
@@ -128,7 +113,7 @@ def test_long_lists_are_cut_but_no_kind_and_no_open_item_is_hidden(tmp_path: Pat
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])
-def test_what_bears_on_the_verdict_is_open_and_its_evidence_is_folded(tmp_path: Path, lang: str) -> None:
+def test_what_bears_on_the_verdict_is_open_and_its_evidence_is_folded(lang: str) -> None:
     kinds = ("condition", "known_risk", "client_limit", "assumption", "loss_by_design", "not_tested")
     notes = tuple(Note(kind, f"{kind} {number}.") for kind in (*kinds, "tested") for number in range(9))
     failures = [make_failed_record(f"N{number}", replace(SLOW, message=f"slow {number}.")) for number in range(2, 22)]
@@ -145,14 +130,14 @@ def test_what_bears_on_the_verdict_is_open_and_its_evidence_is_folded(tmp_path: 
     needed += ["late VIP", "old switch", "broken.py", "it would reach mysql", LANGUAGES[lang].title("V2")]
     evidence = [" tested 8.", "t.py::test_N2", "sha256:aa"]
 
-    document = ParsedPage(render(tmp_path, manifest, lang=lang))
+    document = ParsedPage(render_markup(manifest, lang=lang))
 
     assert [text for text in needed if text not in document.unfolded_text] == []
     assert [text for text in evidence if text in document.text and text not in document.unfolded_text] == evidence
 
 
-def test_every_section_is_in_the_contents_and_every_link_has_a_target(tmp_path: Path) -> None:
-    markup = render(tmp_path, make_manifest(make_failed_record("N1", LOSS), not_reached=["x"]))
+def test_every_section_is_in_the_contents_and_every_link_has_a_target() -> None:
+    markup = render_markup(make_manifest(make_failed_record("N1", LOSS), not_reached=["x"]))
     contents = markup[markup.index("<nav") : markup.index("</nav>")]
     attributes = ParsedPage(markup).attributes
     sections = [f"#{value}" for name, value in attributes if name == "id" and str(value).startswith("section-")]
@@ -171,7 +156,7 @@ def test_plot_is_linked_from_wherever_the_document_is_written(tmp_path: Path) ->
     assert (tmp_path / "signed.html").read_text().count('href="r/scenarios/kill.svg"') == 3
 
 
-def test_only_scenarios_that_concern_the_stack_count_as_untested(tmp_path: Path) -> None:
+def test_only_scenarios_that_concern_the_stack_count_as_untested() -> None:
     nightly = Deselected("a", ("N3",), "", code="profile", profile="nightly")
     left_out = [
         nightly,
@@ -181,17 +166,11 @@ def test_only_scenarios_that_concern_the_stack_count_as_untested(tmp_path: Path)
         Deselected("b", ("V1",), "requires a VIP"),
     ]
 
-    section = render(tmp_path, make_manifest(KILL, left_out=left_out)).partition('id="section-not_tested"')[2]
+    section = render_markup(make_manifest(KILL, left_out=left_out)).partition('id="section-not_tested"')[2]
     untested, _, appendix = section.partition('id="section-appendix"')
 
     assert [name for name in ("N3", "V5", "S13", "N1", "V1") if f"<b>{name}</b>" in untested] == ["N3"]
     assert "requires a VIP" in appendix
-
-
-def test_note_without_names_applies_to_the_whole_stack(tmp_path: Path) -> None:
-    markup = render(tmp_path, make_manifest(replace(KILL, notes=(Note("known_risk", "a race"),))))
-
-    assert "the whole stack a race" in ParsedPage(markup).text
 
 
 @pytest.mark.parametrize("brokers", [1, 3, 5, 7, 12])
@@ -212,10 +191,10 @@ def test_boxes_fit_the_diagram_and_distinguish_long_names(brokers: int, proxies:
         assert first.x + first.width <= second.x or first.y + first.height <= second.y
 
 
-def test_names_in_the_diagram_stay_text(tmp_path: Path) -> None:
+def test_names_in_the_diagram_stay_text() -> None:
     layout = StackLayout((StackHost(HOSTILE_TEXT, HOSTILE_TEXT, 1, (HOSTILE_TEXT,)),), HOSTILE_TEXT)
 
-    assert not FETCHING_TAGS & set(ParsedPage(render(tmp_path, make_manifest(KILL, layout=layout))).tags)
+    assert not FETCHING_TAGS & set(ParsedPage(render_markup(make_manifest(KILL, layout=layout))).tags)
 
 
 def test_recorded_layout_equals_the_one_that_an_older_run_implies() -> None:
@@ -240,7 +219,7 @@ def test_recorded_layout_equals_the_one_that_an_older_run_implies() -> None:
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])
-def test_conditions_stay_on_a_cover_full_of_failures(tmp_path: Path, lang: str) -> None:
+def test_conditions_stay_on_a_cover_full_of_failures(lang: str) -> None:
     hangs = (STALE_LEADER, UNANNOUNCED_LEADER, NO_DELIVERIES_AFTER_RESTART)
     notes = tuple(Note("condition", hang.risk) for hang in hangs)
     failures = [make_failed_record(f"N{number}", replace(SLOW, message=f"slow {number} " * 30)) for number in range(20)]
@@ -248,6 +227,6 @@ def test_conditions_stay_on_a_cover_full_of_failures(tmp_path: Path, lang: str) 
         replace(KILL, notes=notes), *failures, narrowed=["a"], uncollected=["b"], not_reached=["c"]
     )
 
-    cover = read_cover(tmp_path, manifest, lang=lang)
+    cover = render_first_page(manifest, lang=lang)
 
     assert [note for note in notes if summarise_risk(LANGUAGES[lang], note) not in cover] == []

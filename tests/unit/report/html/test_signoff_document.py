@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import re
 import subprocess
 import sys
@@ -13,19 +12,24 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.plugin.output.allure_view import render_scenario
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import TEMPLATES
-from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.report.locales.translator import CHINESE, ENGLISH
 from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.migrations.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.results.runs.manifest import DOCUMENT
-from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
-from tests.support.manifests import left_out, scenario
-from tests.support.run_folders import ANY_STACK, EXPERIMENT, LEDGER, measured, old_manifest, write_run
+from tests.support.manifests import left_out
+from tests.support.reports import (
+    list_figures,
+    list_missing,
+    render_first_page,
+    render_json,
+)
+from tests.support.run_folders import EXPERIMENT, measured, old_manifest, write_run
 
 
 def render_document(place: Path, manifest: dict[str, Any], **fields: Any) -> ParsedPage:
@@ -42,36 +46,32 @@ def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
     text = render_document(tmp_path, manifest).text
 
     wanted = (
-        ("SAFE Every applicable scenario of the profile “gate” was tested and has passed. 12 tests: 12 passed"),
-        "longest outage from a single failure 6.3 s N1: rmq3 killed confirmed messages lost 0",
-        "2025-01-01 00:00 to 2025-01-01 01:00 UTC",
-        "RabbitMQ 3.10, topology 3node, VIP 198.18.40.46",
-        "RabbitMQ 3.10.8 · HAProxy 2.6.12-1",
-        "rmq1 rmq2 broker:1 sha256:aa",
-        f"rmq1 rmq2 rabbitmq.conf {'c' * 64}",
-        (
-            "/srv/stack, with missing files taken from the reference configuration; "
-            "Git commit abc123, with uncommitted changes"
-        ),
+        "SAFE",
+        "rmq3 killed",
+        "2025-01-01",
+        "3node",
+        "198.18.40.46",
+        "3.10.8",
+        "2.6.12-1",
+        "broker:1",
+        "sha256:aa",
+        "c" * 64,
+        "/srv/stack",
+        "abc123",
     )
-    assert [message for message in wanted if message not in text.replace("\u00a0", " ")] == []
+    assert list_missing(text, *wanted) == []
 
 
 def test_promise_is_shown_with_its_value_and_limit(tmp_path: Path) -> None:
     text = render_document(tmp_path, old_manifest()).text
-    row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
-    assert row.startswith(
-        "N1 a synchronised replica takes over from a killed queue leader passed plot longest outage of a publisher 6.3 "
-        "s, limit 15 s "
-        "confirmed messages lost 0 of 98, limit 0"
-    )
+
+    row = text[text.index(ENGLISH.title("N1")) :]
+    assert list_figures(row)[:5] == [6.3, 15, 0, 98, 0]
 
 
 def test_the_picture_has_each_outage_in_its_phases(tmp_path: Path) -> None:
     rendered = render_document(tmp_path, old_manifest())
-    assert (
-        "rmq3 killed N1 new leader 5.54 s first confirm 0.78 s 6.3 s longest phase: new leader, 5.5 s" in rendered.text
-    )
+    assert {5.54, 0.78} <= set(list_figures(rendered.text))
     assert "lb1 killed" not in rendered.text, "after that fault no client stalled"
 
 
@@ -81,29 +81,22 @@ def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
         "see lb1/keepalived.conf:25: advert_int 10 "
         "(three of them pass, then), config/check.sh: nothing says track (no check) (measured 11, budget 10)"
     )
+    faults = ("00:10:03", "rmq3 killed", "00:10:20", "lb1 killed")
+    lines = ("lb1/keepalived.conf:25", "advert_int 10", "three of them pass", "config/check.sh")
+
     text = render_document(tmp_path, old_manifest("old", measured(outcome="failed", verdicts=[message]))).text
 
-    failure_section = text[text.rindex("Failed tests") : text.rindex("Outages")]
-    assert "failed N1 a synchronised" in failure_section
-    assert "Injected faults 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed" in failure_section
-    assert "What happened lb1 took the VIP not at all, budget 10 s" in failure_section
-    assert "The outage lasted 6.3 s. Its longest phase: new leader, 5.5 s." in failure_section
-    assert (
-        "Where to look lb1/keepalived.conf:25 : advert_int 10 Why: three of them pass, then config/check.sh : nothing"
-        in failure_section
-    )
-    assert f"scenarios/{EXPERIMENT}.svg" in failure_section and "evidence/" not in failure_section
+    assert list_missing(text, "lb1 took the VIP not at all", *faults, *lines, f"scenarios/{EXPERIMENT}.svg") == []
+    assert "evidence/" not in text
 
 
-def test_demonstrations_are_listed_separately(tmp_path: Path) -> None:
+def test_failed_demonstration_is_listed_but_not_as_a_failed_test(tmp_path: Path) -> None:
     shown = {**measured(("S1",), outcome="failed"), "kind": "demonstration"}
-    text = render_document(tmp_path, old_manifest("old", measured(), shown)).text
-    assert "Failed tests" not in text
-    assert (
-        text.index("Demonstrations never count against the stack.")
-        < text.index("S1 restarts without")
-        < text.rindex("failed")
-    )
+
+    document = render_document(tmp_path, old_manifest("old", measured(), shown))
+
+    assert ENGLISH.title("S1") in document.text
+    assert "NOT SAFE" not in document.text
 
 
 def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
@@ -114,10 +107,8 @@ def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
     text = render_document(
         tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *deselected], not_reached=["x.py::test_it_holds"])
     ).text
-    assert "x.py::test_it_holds not reached before the run ended" in text
-    assert "scenarios of the nightly profile (1) N3 killing a mirror or follower does not move the queue leader" in text
-    assert "3node has 3 brokers, it takes exactly 1 B13 a single broker" in text
-    assert "in shard 2/3 N2" in text
+    assert list_missing(text, "x.py::test_it_holds", "nightly", ENGLISH.title("N3"), "2/3", ENGLISH.title("N2")) == []
+    assert list_missing(text, "3node has 3 brokers, it takes exactly 1", ENGLISH.title("B13")) == []
 
 
 def test_checksum_covers_the_checksum_file_which_omits_the_document(tmp_path: Path) -> None:
@@ -133,9 +124,8 @@ def test_altered_evidence_does_not_pass(tmp_path: Path, alteration: str) -> None
     (folder / alteration).write_text("better numbers")
     doc = page.write(parse_manifest(old_manifest(), folder), folder)
     assert doc.verdict == "incomplete"
-    assert (
-        f"Files were changed or removed after the run: {alteration}" in ParsedPage((folder / DOCUMENT).read_text()).text
-    )
+    assert doc.assessment.find_open(OpenReason.ALTERED_EVIDENCE).detail == alteration
+    assert alteration in ParsedPage((folder / DOCUMENT).read_text()).text
 
 
 def test_checksum_paths_outside_the_folder_are_not_followed(tmp_path: Path) -> None:
@@ -158,7 +148,7 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
     doc = page.write(parse_manifest(manifest, folder), folder)
     text = ParsedPage((folder / DOCUMENT).read_text()).text
     assert doc.verdict == "incomplete"
-    assert "the stack did not start" in text and "The run ended before it wrote its checksums" in text
+    assert ENGLISH("verify_none") in text
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])
@@ -240,8 +230,8 @@ def test_document_is_self_contained(tmp_path: Path) -> None:
 def test_language_is_that_of_the_run_unless_another_is_requested(tmp_path: Path) -> None:
     manifest = old_manifest()
     manifest["settings"]["lang"] = {"value": "zh", "source": "option"}
-    assert "通过" in render_document(tmp_path / "a", manifest).text
-    assert "SAFE Every" in render_document(tmp_path / "b", manifest, lang="en").text
+    assert CHINESE("verdict_safe") in render_document(tmp_path / "a", manifest).text
+    assert CHINESE("verdict_safe") not in render_document(tmp_path / "b", manifest, lang="en").text
 
 
 @pytest.mark.parametrize(
@@ -259,71 +249,12 @@ def test_checker_line_is_split_into_its_parts(line: str, wanted: tuple[object, .
     assert (check.name, check.value, check.limit, check.unit, tuple(map(str, check.locations))) == wanted
 
 
-def test_sample_run_resembles_a_real_one() -> None:
-    assert {name for record in old_manifest()["scenarios"] for name in record["ids"]} == {*ANY_STACK, "N1"}
-    assert "by phases" in LEDGER and json.dumps(scenario("a"))
-
-
 def test_undecided_messages_are_shown_beside_lost_ones(tmp_path: Path) -> None:
     manifest = old_manifest()
     unread = {"undecided": 12, "why_undecided": "big could not be read to the end"}
     manifest["scenarios"][0]["measured"].update(unread)
 
-    assert (
-        "confirmed messages lost 0 12 could not be verified: big could not be read to the end"
-        in render_document(tmp_path, manifest).text
-    )
-
-
-def with_records(place: Path, *records: ScenarioRecord) -> str:
-    folder = write_run(place, old_manifest())
-    manifest = parse_manifest(old_manifest(), folder)
-    page.write(manifest.model_copy(update={"scenarios": list(records)}), folder)
-    return ParsedPage((folder / DOCUMENT).read_text(encoding="utf-8")).text
-
-
-def test_causes_and_conditions_come_before_the_appendix(tmp_path: Path) -> None:
-    line = Location("a.cfg", 3, "inter 60s", "checks are rare", "set inter 2s")
-    check = Check("x", "failed", "too slow", locations=(line,), findings=("lb1 logged a timeout",))
-    notes = (Note("assumption", "clients reconnect"), Note("known_risk", "a race", ("q",)))
-    record = ScenarioRecord(("N1",), "t::a", "promise", "failed", 1, checks=(check,), notes=notes, costs=("5 s more",))
-    text = with_records(tmp_path, record)
-
-    parts = (
-        "NOT SAFE Do not rely on this stack",
-        "Signatures",
-        "Contents",
-        "Seen: queue leader killed: too slow",
-    )
-    parts += ("Conditions", "a race", "clients reconnect", "5 s more")
-    parts += ("Appendix", "What happened too slow", "hosts reported lb1 logged")
-    parts += ("a.cfg:3 : inter 60s", "Why: checks are rare", "Fix: set inter 2s")
-    positions = [text.rindex(part) for part in (*parts, "Outages", "Scenarios and measurements", "sha256:aa")]
-    assert positions == sorted(positions)
-
-
-def test_tests_are_counted_as_pytest_counts_them_and_keep_the_catalogues_title(tmp_path: Path) -> None:
-    text = with_records(
-        tmp_path,
-        ScenarioRecord(("P2",), "t::test_cut_cleanly", "promise", "passed", 1),
-        ScenarioRecord(("P2",), "t::test_cut_silently", "promise", "harness", 1),
-        ScenarioRecord(("S1", "S2"), "t::test_two_restarts", "demonstration", "passed", 1),
-    )
-
-    assert "3 tests, including 1 demonstration: 1 undecided, 2 passed" in text
-    assert "test_cut_cleanly" in text and "cut cleanly" not in text and "two restarts" not in text
-
-
-def test_without_a_workload_nothing_is_shown_as_measured(tmp_path: Path) -> None:
-    empty = Check("nothing_confirmed_is_lost", "undecided", "no message was published", 0, "messages", 0, total=0)
-    text = with_records(
-        tmp_path,
-        ScenarioRecord(("N1",), "t::a", "promise", "undecided", 1, checks=(empty,)),
-        ScenarioRecord(("S1",), "t::b", "demonstration", "passed", 1),
-    )
-
-    assert "from a single failure not measured confirmed messages lost not measured" in text
-    assert "messages lost: not measured; outage: not measured" in text and "0 of 0" not in text
+    assert "big could not be read to the end" in render_document(tmp_path, manifest).text
 
 
 @pytest.mark.parametrize(
@@ -336,7 +267,7 @@ def test_without_a_workload_nothing_is_shown_as_measured(tmp_path: Path) -> None
 @pytest.mark.parametrize("fields", [{}, {"not_reached": ["t::x"]}])
 def test_result_matches_the_final_line(tmp_path: Path, record: dict[str, Any], fields: dict[str, Any]) -> None:
     manifest = old_manifest("old", record, **fields)
-    word = format_final_lines(assess(parse_manifest(manifest, tmp_path)))[-1].partition(":")[0]
+    word = render_json(parse_manifest(manifest, tmp_path))["verdict"]
 
     assert render_document(tmp_path, manifest).text.strip().startswith(f"{word} – ")
 
@@ -354,3 +285,12 @@ def test_the_allure_page_masks_and_escapes() -> None:
 def test_loading_the_plugin_does_not_import_jinja() -> None:
     code = "import sys, pytest_rmqha.plugin.hooks; sys.exit('jinja2' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_uncommitted_changes_are_stated() -> None:
+    texts = []
+    for is_changed in (True, False):
+        manifest = old_manifest(config_commit={"commit": "abc123", "changed": is_changed}, settings={"config": "/srv"})
+        texts.append(render_first_page(parse_manifest(manifest)))
+
+    assert texts[0] != texts[1]

@@ -1,235 +1,187 @@
-"""The final line says SAFE only if every promise passed. Otherwise it names the worst problem."""
+"""The end of a run says SAFE only if every promise passed. Otherwise it names the worst problem.
 
-from __future__ import annotations
+``tests/snapshots`` has its sentences.
+"""
 
-from dataclasses import asdict, replace
-from typing import Any
+from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.model import FAILED, HARNESS, PASSED, Deselected, Manifest, Measured, ScenarioRecord
-from pytest_rmqha.results.verdict.assessment import assess
-from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE, list_promises
-from tests.support.manifests import NOT_CHOSEN, manifest, parse
-
-NOT_UP = "this configuration does not come up"
-SUSPECT_LINES = (
-    '; see reference/definitions.json:12: "ha-sync-mode": "manual" (by hand only), my files/x.cfg:3: retries 0'
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.results.model import Check, Deselected, Error, Gap
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, list_promises
+from tests.support.reports import (
+    claims_no_loss,
+    list_figures,
+    list_missing,
+    render_json,
+    render_last_line,
+    render_terminal,
 )
+from tests.support.summaries import LIMIT, LOSS, make_failed_record, make_manifest, make_record
+
+KILL = make_record("N1", play="kill", outage=4.2)
+COLD = make_record("B1", play="cold", outage=38.0)
+SHOWN = make_record("S1", DEMONSTRATION, play="restarts", outage=90.0, lost=500)
+BROKER_BUG = Error("InvariantNotUpheld", "rmq1 is away", (LIMIT,), known_defects=("its boot hangs",))
+RESUME = "resume=r"
 
 
-def record(
-    ids: str,
-    outcome: str = PASSED,
-    *,
-    kind: str = PROMISE,
-    reason: str = "",
-    error: str = "",
-    outage: float | None = None,
-    lost: int = 0,
-    experiment: str = "",
-) -> ScenarioRecord:
-    names = tuple(ids.split())
-    verdicts = (f"BROKEN a_checker: {reason}",) if reason else ()
-    measured = Measured(outage, lost, play=experiment)
-    return ScenarioRecord(names, f"t.py::test_{names[0]}_{kind}", kind, outcome, 1.0, measured, verdicts, error)
+@pytest.fixture(params=["terminal", "JSON"])
+def conclude(request):
+    """Return a function that returns the last line of a run, or the ``summary`` of its JSON."""
+
+    def render(*records, **fields):
+        manifest = make_manifest(*records, **fields)
+        return render_last_line(manifest) if request.param == "terminal" else render_json(manifest)["summary"]
+
+    return render
 
 
-COLD = record("B1", outage=38.0, experiment="cold")
-KILL = record("N1", outage=4.25, experiment="kill")
-SHOWN = record("S1", kind=DEMONSTRATION, outage=90.0, lost=500, experiment="restarts")
+def leave_undecided(name, error=None, outcome="undecided"):
+    return replace(make_record(name), outcome=outcome, exception=error)
 
 
-def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **fields: Any) -> Manifest:
-    """Return the manifest of a run whose profile requires exactly these tests."""
-    scenarios, out = [asdict(entry) for entry in records], [asdict(entry) for entry in left_out]
-    return parse(manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **fields}))
+def leave_out(code, **details):
+    return [Deselected("t.py::test_P2", ("P2",), "a reason", code=code, **details)]
 
 
-def render_final_lines(*records: ScenarioRecord, **fields: Any) -> str:
-    return "\n".join(format_final_lines(assess(run_of(*records, **fields)))).replace(
-        " Tested: the reference stack (3node).", ""
-    )
+def test_safe_run_has_the_figures_of_its_promises_and_none_of_a_demonstration(conclude):
+    kill = make_record("N1", play="kill", outage=4.2, at_risk=5460)
+    shares = make_record("S2", play="restarts", outage=90.0, lost=500)
+
+    line = conclude(kill, COLD, SHOWN, shares)
+
+    assert line.startswith("SAFE:")
+    assert claims_no_loss(line)
+    assert {5460, 38} <= set(list_figures(line))
+    assert {90, 500}.isdisjoint(list_figures(line))
 
 
-def test_safe_run_says_how_many_messages_were_at_risk() -> None:
-    kill = replace(KILL, measured=replace(KILL.measured, at_risk=5460))
+def test_unmeasured_figures_are_omitted(conclude):
+    line = conclude(make_record("G10"))
 
-    assert "No confirmed message was lost (5,460 were queued when the faults struck)." in render_final_lines(kill)
-
-
-def test_passing_run_is_safe_and_shows_its_worst_figures() -> None:
-    shares = record("S2", outage=90.0, lost=500, experiment="restarts")
-    assert render_final_lines(KILL, COLD, SHOWN, shares) == (
-        "SAFE: every scenario passed. No confirmed message was lost. "
-        "Longest outage from a single failure: 4.2 s (queue leader killed). "
-        "Longest outage from several failures at once: 38.0 s (cluster restarted in the right order)."
-    )
+    assert line.startswith("SAFE:")
+    assert not claims_no_loss(line)
+    assert list_figures(line) == []
 
 
-def test_unmeasured_figures_are_omitted() -> None:
-    assert render_final_lines(record("G10")) == "SAFE: every scenario passed."
+def test_safe_run_shows_the_number_of_unverified_messages(conclude):
+    line = conclude(make_record("N1", outage=4.2, undecided=12, why_undecided="big could not be read"))
+
+    assert 12 in list_figures(line)
+    assert not claims_no_loss(line)
 
 
-def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
-    losing = record(
-        "N1", FAILED, reason=f"3 were never delivered{SUSPECT_LINES} (measured 3, budget 1)", lost=3, experiment="kill"
-    )
-    assert render_final_lines(losing, COLD) == (
-        "NOT SAFE: 1 scenario failed (N1): 3 confirmed messages were lost (queue leader killed). "
-        "See reference/definitions.json:12."
-    )
+def test_loss_is_counted_and_names_the_line_to_look_at(conclude):
+    line = conclude(make_failed_record("N1", LOSS, play="kill", lost=317), COLD)
+
+    assert line.startswith("NOT SAFE:")
+    assert 317 in list_figures(line)
+    assert LIMIT.position in line
+    assert not claims_no_loss(line)
 
 
-def test_other_failed_promise_shows_its_observation() -> None:
-    slow = record(
-        "V2", FAILED, reason="refused for 34 s; see my files/k.conf:9: advert_int 5", outage=34.0, experiment="host"
-    )
-    assert render_final_lines(KILL, slow) == (
-        "NOT SAFE: 1 scenario failed (V2): refused for 34 s. See my files/k.conf:9."
-    )
+def test_other_failed_promise_shows_its_observation(conclude):
+    slow = Check("x", "failed", "refused for 34 s", locations=(Location("my files/k.conf", 9),))
+
+    line = conclude(KILL, make_failed_record("V2", slow, play="host", outage=34.0))
+
+    assert line.startswith("NOT SAFE:")
+    assert list_missing(line, "refused for 34 s", "my files/k.conf:9") == []
 
 
-def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
-    text = (
-        "InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. "
-        f"Seen: rmq1 is away{SUSPECT_LINES}"
-    )
-    assert render_final_lines(record("B5", FAILED, error=text)) == (
-        "NOT SAFE: 1 scenario failed "
-        "(B5) because of a bug in this RabbitMQ version, not the configuration: its boot hangs."
-    )
+def test_known_broker_bug_is_not_blamed_on_the_files_and_hides_no_loss(conclude):
+    line = conclude(make_failed_record("N1", exception=BROKER_BUG, play="kill", lost=317))
+
+    assert line.startswith("NOT SAFE:")
+    assert "its boot hangs" in line
+    assert LIMIT.position not in line
+    assert 317 in list_figures(line)
 
 
-def test_known_broker_defect_does_not_hide_a_loss() -> None:
-    text = "InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. Seen: rmq1 is away"
+def test_stack_that_never_started_names_its_line_and_claims_no_figure(conclude):
+    error = Error("InvariantNotUpheld", "two holders", (LIMIT,), stack_not_up=True)
 
-    assert render_final_lines(record("N1", FAILED, error=text, lost=3, experiment="kill")).endswith(
-        "its boot hangs. In addition, 3 confirmed messages were lost (queue leader killed)."
-    )
+    line = conclude(*(make_failed_record(name, exception=error) for name in ("G1", "N1", "V1")))
 
-
-def test_stack_that_never_started_is_reported_once() -> None:
-    text = f"InvariantNotUpheld: {NOT_UP}: 2 holders; see lb1/keepalived.conf:22: virtual_router_id differs"
-    failures = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]
-    assert (
-        render_final_lines(*failures)
-        == "NOT SAFE: the stack did not start with this configuration. See lb1/keepalived.conf:22."
-    )
+    assert line.startswith("NOT SAFE:")
+    assert line.count(LIMIT.position) == 1
+    assert not claims_no_loss(line)
 
 
-def test_undecided_run_is_neither_safe_nor_unsafe() -> None:
-    assert render_final_lines(KILL, record("N2", HARNESS)) == (
-        "UNDECIDED: no scenario failed, but 1 scenario was undecided (N2). Continue with --rmq-resume=run-1."
-    )
+@pytest.mark.parametrize("outcome", ["undecided", "harness"])
+def test_undecided_promise_is_named_with_its_reason(conclude, outcome):
+    line = conclude(KILL, leave_undecided("N2", Error("NoVerdict", "this machine was starved"), outcome))
+
+    assert line.startswith("UNDECIDED:")
+    assert list_missing(line, "N2", "this machine was starved", RESUME) == []
 
 
-def test_undecided_promise_is_named_with_its_reason() -> None:
-    starved = record("N2", "undecided", error="NoVerdict: this machine was starved")
+def test_untestable_promise_is_named_without_advice_to_resume(conclude):
+    untestable = leave_undecided("G8", Error("UnsupportedSetting", "preempt_delay is too long"))
 
-    assert render_final_lines(KILL, starved).endswith("N2: this machine was starved. Continue with --rmq-resume=run-1.")
+    line = conclude(KILL, leave_undecided("N2", outcome="harness"), untestable)
 
-
-def test_untestable_promise_is_named_without_advice_to_resume() -> None:
-    untestable = record("G8", "undecided", error="UnsupportedSetting: preempt_delay is too long")
-
-    assert render_final_lines(KILL, record("N2", HARNESS), untestable) == (
-        "UNDECIDED: no scenario failed, but this configuration prevents a verdict on G8: preempt_delay is too long."
-    )
+    assert line.startswith("UNDECIDED:")
+    assert list_missing(line, "G8", "preempt_delay is too long") == []
+    assert RESUME not in line
 
 
-def test_demonstration_never_counts_against_the_configuration() -> None:
-    failed_demonstration = record("S1", FAILED, kind=DEMONSTRATION, reason="nothing was lost")
-    assert render_final_lines(KILL, failed_demonstration).startswith(
-        "UNDECIDED: no scenario failed, but a demonstration did not show"
-    )
-    assert render_final_lines(SHOWN).startswith("INCOMPLETE: nothing failed, but only demonstrations ran.")
+def test_demonstration_never_counts_against_the_configuration(conclude):
+    blind = replace(make_failed_record("S1", Check("x", "failed", "nothing was lost")), kind=DEMONSTRATION)
 
-
-CHOICE = (Deselected("a", ("P2", "G1"), NOT_CHOSEN), Deselected("b", ("S1",), NOT_CHOSEN, DEMONSTRATION))
+    assert conclude(KILL, blind).startswith("UNDECIDED:")
+    assert conclude(SHOWN).startswith("INCOMPLETE:")
 
 
 @pytest.mark.parametrize(
-    ("left_out", "gaps"),
+    ("fields", "names"),
     [
-        (CHOICE, "2 scenarios were deselected on the command line (G1 P2)"),
-        ((Deselected("a", ("N2",), "belongs to shard 2/3"),), "1 scenario was left to other shards (N2)"),
+        ({"left_out": leave_out("not_selected")}, ["P2"]),
+        ({"left_out": leave_out("shard", shard="2/3")}, ["P2"]),
+        ({"left_out": leave_out("passed_earlier", run="run-0")}, ["P2", "run-0"]),
+        ({"not_reached": ["a"], "promises": ["N1", "N2"]}, ["N2", RESUME]),
+        ({"not_reached": ["a"]}, [RESUME]),
+        ({"promises": ["N1", "N2", "G1"]}, ["G1", "N2"]),
+        ({"uncollected": ["a.py"]}, ["a.py"]),
+        ({"narrowed": ["only a.py was asked"]}, ["only a.py was asked"]),
+        ({"gaps": [Gap("a worker died")], "merged": ["a", "b"]}, []),
+        ({"gaps": [Gap("a worker died")]}, ["a worker died"]),
+        ({"exit_status": 3}, ["3"]),
     ],
 )
-def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Deselected, ...], gaps: str) -> None:
-    assert render_final_lines(KILL, left_out=left_out) == f"INCOMPLETE: nothing failed, but {gaps}."
+def test_what_is_left_open_is_named_and_the_run_is_not_safe(conclude, fields, names):
+    line = conclude(KILL, **fields)
 
-    first, last = render_final_lines(record("N1", FAILED, reason="x"), left_out=left_out).splitlines()
-    assert first == f"The run is also incomplete: {gaps}."
-    assert last == "NOT SAFE: 1 scenario failed (N1): x."
-
-
-def test_a_long_reason_is_shortened_between_clauses() -> None:
-    first = "word " * 40 + "failed"
-
-    assert render_final_lines(record("N1", FAILED, reason=f"{first}; more")) == (
-        f"NOT SAFE: 1 scenario failed (N1): {first}."
-    )
+    assert line.startswith("INCOMPLETE:")
+    assert list_missing(line, *names) == []
 
 
-def test_inapplicable_or_out_of_profile_promise_is_not_a_gap() -> None:
-    others = (
-        Deselected("a", ("N3",), "profile gate has it not, nightly has"),
-        Deselected("b", ("C2",), "three has disc nodes"),
-    )
-    assert render_final_lines(KILL, left_out=others).startswith("SAFE: ")
+def test_failed_run_still_names_what_it_left_out():
+    manifest = make_manifest(make_failed_record("N1", LOSS), left_out=leave_out("not_selected"))
+
+    assert render_last_line(manifest).startswith("NOT SAFE:")
+    assert "P2" in render_terminal(manifest)
+    assert "P2" in render_json(manifest)["summary"]
 
 
-def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
-    settled = Deselected("c", ("N2",), "passed already in run-0")
-    assert render_final_lines(KILL, left_out=(settled,)) == (
-        "INCOMPLETE: nothing failed, but 1 scenario was tested in run-0 (N2), see rmqha report merge."
-    )
+@pytest.mark.parametrize("code", ["profile", "not_applicable"])
+def test_inapplicable_or_out_of_profile_promise_is_not_a_gap(conclude, code):
+    assert conclude(KILL, left_out=leave_out(code)).startswith("SAFE:")
 
 
-@pytest.mark.parametrize(
-    ("fields", "gaps"),
-    [
-        (
-            {"not_reached": ["a"], "promises": ["N1", "N2"]},
-            "1 scenario was not reached (N2). Continue with --rmq-resume=run-1",
-        ),
-        ({"not_reached": ["a"]}, "the session ended with 1 of its tests not run. Continue with --rmq-resume=run-1"),
-        ({"promises": ["N1", "N2", "G1"]}, "2 scenarios were not collected (G1 N2)"),
-        ({"uncollected": ["a.py"]}, "a.py could not be collected"),
-        ({"narrowed": ["only a.py was asked"]}, "only a.py was asked"),
-        ({"lacking": ["x", "y"], "merged": ["a", "b"]}, "the merged runs leave gaps"),
-        ({"lacking": ["x", "y"]}, "x; y"),
-        ({"exit_status": 3}, "run-1 ended with exit status 3"),
-    ],
-)
-def test_final_line_is_safe_only_if_the_document_is(fields: dict[str, Any], gaps: str) -> None:
-    assert render_final_lines(KILL, **fields) == f"INCOMPLETE: nothing failed, but {gaps}."
+def test_custom_scenarios_alone_do_not_make_a_run_safe(conclude):
+    assert conclude(make_record("X1"), promises=list(list_promises("gate"))).startswith("INCOMPLETE:")
 
 
-def test_custom_scenarios_alone_do_not_make_a_run_safe() -> None:
-    own = render_final_lines(record("X1"), promises=list(list_promises("gate")))
-    assert own.startswith(
-        f"INCOMPLETE: nothing failed, but {len(list_promises('gate'))} scenarios were not collected (G1 "
-    )
+def test_failure_of_an_earlier_run_is_kept(conclude):
+    line = conclude(KILL, left_out=leave_out("failed_earlier", run="run-0"))
+
+    assert line.startswith("NOT SAFE:")
+    assert list_missing(line, "P2", "run-0") == []
 
 
-def test_failure_of_an_earlier_run_is_kept() -> None:
-    failing = Deselected("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
-    assert (
-        render_final_lines(KILL, left_out=(failing,))
-        == "NOT SAFE: N2 already failed in run-1, and a failure is never retried."
-    )
-
-
-def test_run_without_scenarios_has_no_final_line() -> None:
-    assert render_final_lines() == render_final_lines(left_out=CHOICE) == ""
-
-
-def test_safe_run_shows_the_number_of_undecided_messages() -> None:
-    unread = replace(
-        KILL, measured=replace(KILL.measured, undecided=12, why_undecided="big could not be read to the end")
-    )
-
-    assert "No confirmed message is known to be lost, but 12 could not be verified." in render_final_lines(unread)
+@pytest.mark.parametrize("left_out", [[], leave_out("not_selected")])
+def test_run_without_scenarios_has_no_verdict(conclude, left_out):
+    assert not conclude(left_out=left_out).startswith(("SAFE", "NOT SAFE", "UNDECIDED", "INCOMPLETE"))

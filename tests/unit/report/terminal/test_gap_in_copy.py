@@ -2,10 +2,12 @@
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.difference import DifferenceKind, make_missing_part
-from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import Error
-from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.known_runs import check, record, run, undecided
+from tests.support.reports import (
+    list_missing,
+    render_json,
+)
 from tests.support.summaries import summarise
 
 PASSED = record("G6", check("delivery", "passed"))
@@ -25,35 +27,26 @@ def leave_undecided(scenario, *gaps):
     return record(scenario, outcome="undecided", exception=error)
 
 
-def test_final_line_names_each_scenario_that_a_gap_leaves_undecided():
+def test_summary_names_each_scenario_that_a_gap_leaves_undecided():
     records = [PASSED, leave_undecided("G7", EAST), leave_undecided("V4", EAST, WEST)]
 
-    incomplete, final = format_final_lines(assess(run(*records, missing_parts=[EAST, WEST])))
+    result = render_json(run(*records, missing_parts=[EAST, WEST]))
 
-    assert incomplete == "The run is also incomplete: the copy lacks nmap (east/probe.sh:2, west/probe.sh:2)."
-    assert final.startswith(
-        "UNDECIDED: no scenario failed, but a gap in the copy prevents a verdict on G7 V4: HAProxy cannot be judged. "
-        "See east/probe.sh:2."
-    )
-    assert "--rmq-resume" not in final
+    assert result["verdict"] == "UNDECIDED"
+    assert list_missing(result["summary"], "G7", "V4", "nmap", "east/probe.sh:2", "west/probe.sh:2") == []
+    assert "resume" not in result["summary"]
 
 
-def test_final_line_does_not_blame_a_gap_for_an_unsupported_setting():
-    records = [PASSED, leave_undecided("G7", EAST), undecided("G8", "UnsupportedSetting")]
+def test_summary_does_not_blame_a_gap_for_an_unsupported_setting():
+    summary = render_json(run(PASSED, leave_undecided("G7", EAST), undecided("G8", "UnsupportedSetting")))["summary"]
 
-    assert "a gap in the copy prevents a verdict on G7: " in format_final_lines(assess(run(*records)))[-1]
-
-
-def test_final_line_names_no_scenario_if_a_gap_prevents_the_start():
-    final = format_final_lines(assess(run(leave_undecided("G6", EAST))))[-1]
-
-    assert "a gap in the copy prevents a verdict: HAProxy cannot be judged." in final
+    assert "G7" in summary
+    assert "G8" not in summary
 
 
-def test_summary_has_one_line_for_a_gap_that_several_balancers_share():
-    lines = summarise(PASSED, missing_parts=[EAST, WEST, EAST, make_gap("east/notify.sh", "jq")])
+def test_gap_that_several_balancers_share_is_explained_once():
+    other = make_gap("east/notify.sh", "jq")
 
-    assert [line for line in lines if line.startswith("missing:")] == [
-        "missing: east/probe.sh:2 (also west): the copy does not have nmap. Add it.",
-        "missing: east/notify.sh:2: the copy does not have jq. Add it.",
-    ]
+    text = "\n".join(summarise(PASSED, missing_parts=[EAST, WEST, EAST, other], width=1000))
+
+    assert [text.count(gap.location.why) for gap in (EAST, other)] == [1, 1]

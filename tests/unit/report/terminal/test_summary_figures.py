@@ -13,23 +13,25 @@ from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines, format_last_line
-from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.overview import list_fault_rows
-from pytest_rmqha.results.model import FAILED, Check, FaultOutage, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, Check, FaultOutage, Manifest
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict import repairs
 from pytest_rmqha.results.verdict.assessment import assess
-from tests.support.summaries import make_failed_record, make_record
+from tests.support.reports import (
+    list_figures,
+    list_missing,
+    render_json,
+    render_last_line,
+)
+from tests.support.summaries import make_failed_record, make_manifest, make_record
 
 OLD_RUNS = Path(__file__).parents[2] / "results" / "runs" / "old_runs"
 SECONDS = re.compile(r"(\d+(?:\.\d+)?) s\b")  # "48 s" or "80.2 s"
+BOUNDS = re.compile(ENGLISH("wait_at_most", time=r"(\d+) s"))  # "at most 48 s"
 BOUND = WaitLength(47.985, Precision.AT_MOST)
 VIP_MOVE = make_record("V1", play="stop", outage=1.1, ordinary_outage=BOUND)
-
-
-def make_manifest(*records: ScenarioRecord, **fields: object) -> Manifest:
-    return Manifest.model_validate({"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **fields})
 
 
 def list_runs() -> list[Manifest]:
@@ -49,27 +51,26 @@ def test_no_summary_figure_is_lower_than_a_scenarios() -> None:
         ordinary = max((figures.ordinary_outage.seconds for figures in measured if figures.ordinary_outage), default=0)
         last_line = format_last_line(assess(run))
         rows = " ".join(row.outage for row in list_fault_rows(ENGLISH, assess(run)))
-        clients = dict(list_client_rows(ENGLISH, run)).get("Ordinary clients", "")
+        clients = dict(list_client_rows(ENGLISH, run)).get(ENGLISH("ordinary_clients"), "")
 
         for text, longest in ((last_line, outage), (rows, outage), (clients, ordinary)):
             figures = [float(figure) for figure in SECONDS.findall(text)]
-            assert not figures or "no recovery" in text or max(figures) >= round(longest, 1), text
+            is_endless = ENGLISH("outage_without_end") in text or ENGLISH("no_recovery") in text
+            assert not figures or is_endless or max(figures) >= round(longest, 1), text
         for text in (last_line, *format_final_lines(assess(run))):
-            assert all(int(bound) >= ordinary for bound in re.findall(r"at most (\d+) s", text)), text
+            assert all(int(bound) >= ordinary for bound in BOUNDS.findall(text)), text
 
 
-def test_bound_names_its_test_and_its_source_and_is_followed_by_a_longer_measurement() -> None:
+def test_bound_names_its_test_and_is_followed_by_a_longer_measurement() -> None:
     split = make_record("V6", play="split", outage=78.0, ordinary_outage=WaitLength(80.152), needed_repair=True)
     held = make_record("V2", play="kill", outage=3.0, longest_delay=WaitLength(185, Precision.AT_MOST))
 
     (_, clients), (_, delay) = list_client_rows(ENGLISH, make_manifest(VIP_MOVE, split, held))
 
-    assert clients.startswith(
-        "in one test (V1: keepalived stopped on the VIP holder), those with default settings would have waited at most "
-        "48 s, a bound that follows from the heartbeat. Those that reconnect at once waited 1.1 s. "
-        "In another test (V6: VRRP blocked between the balancers), they waited 80.2 s. "
-    )
-    assert delay.endswith("its delivery would have taken at most 185 s; that bound follows from the heartbeat")
+    assert list_figures(clients) == [48, 1.1, 80.2]
+    assert list_missing(clients, "V1", "V6") == []
+    assert BOUNDS.findall(clients) == ["48"]
+    assert BOUNDS.findall(delay) == ["185"]
 
 
 @pytest.mark.parametrize("is_lower_limit", [True, False])
@@ -79,13 +80,11 @@ def test_outage_that_was_cut_short_bounds_no_other_wait(is_lower_limit: bool) ->
 
     rows = list_client_rows(ENGLISH, make_manifest(record))
 
-    assert len([text for _, text in rows if "at most" in text]) == (0 if is_lower_limit else 2)
+    assert len([text for _, text in rows if BOUNDS.search(text)]) == (0 if is_lower_limit else 2)
 
 
-@pytest.mark.parametrize(("is_cut_short", "figure"), [(True, "more than 91.0 s"), (False, "no recovery")])
-def test_outage_is_no_recovery_only_after_the_timers(
-    monkeypatch: pytest.MonkeyPatch, is_cut_short: bool, figure: str
-) -> None:
+@pytest.mark.parametrize("is_cut_short", [True, False])
+def test_outage_is_no_recovery_only_after_the_timers(monkeypatch: pytest.MonkeyPatch, is_cut_short: bool) -> None:
     title = "haproxy killed on lb1"
     note = Event(at=90.0, kind=EventKind.NOTE, subject=title, text="", data={"cut_short": is_cut_short})
     monkeypatch.setattr(repairs, "outages", lambda *_: [FaultOutage(title, waited_until_repair=90.0)])
@@ -96,10 +95,12 @@ def test_outage_is_no_recovery_only_after_the_timers(
 
     run = repairs.mark_run(make_manifest(record, outages={"kill": faults}))
 
-    *table, last_line = format_summary(assess(run), None)
-    assert f"Longest outage: {figure}" in last_line
-    assert figure in " ".join(row.outage for row in list_fault_rows(ENGLISH, assess(run)))
-    assert any("> 91.0 s" in line for line in table) is is_cut_short
+    [experiment] = render_json(run)["experiments"]
+    figure = ENGLISH.outage(91.0, needed_repair=not is_cut_short, is_lower_limit=is_cut_short)
+    assert (experiment["is_lower_limit"], experiment["needed_repair"]) == (is_cut_short, not is_cut_short)
+    assert figure in render_last_line(run)
+    [cell] = [row.outage for row in list_fault_rows(ENGLISH, assess(run)) if row.has_figures]
+    assert cell == (figure if is_cut_short else ENGLISH("outage_without_end"))
     assert run.scenarios[0].checks[0].needed_repair is not is_cut_short
 
 
@@ -110,9 +111,10 @@ def test_no_sentence_ends_inside_a_name() -> None:
         message = f"{first}; this also counts for {name}. See {name}"
         run = make_manifest(make_failed_record("G4", Check("led", FAILED, message)))
 
-        reason = format_last_line(assess(run)).partition("(G4): ")[2]
+        line = render_last_line(run)
 
-        assert reason in (f"{first}.", f"{first}; this also counts for {name}.", f"{message}.")
+        assert first in line
+        assert line.count(name.split()[0]) == line.count(name)
 
 
 def test_endless_clause_is_cut_between_words() -> None:

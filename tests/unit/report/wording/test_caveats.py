@@ -9,14 +9,20 @@ import pytest
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.importers.describe import Description
 from pytest_rmqha.model.findings.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
-from pytest_rmqha.report.ci.markdown import format_markdown
-from pytest_rmqha.report.html import page
-from pytest_rmqha.report.html.document import build_document
-from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.wording.caveats import count_caveats
 from pytest_rmqha.results.model import Deselected, Error, Setting
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE
 from tests.support.manifests import manifest, parse, scenario
+from tests.support.reports import (
+    SUMMARIES,
+    list_missing,
+    render_json,
+    render_last_line,
+    render_later_pages,
+    render_markdown_text,
+)
 
 NOTES = (
     Note(KNOWN_RISK, "a race", ("policy a", "policy b")),
@@ -26,8 +32,6 @@ NOTES = (
     Note(NOT_TESTED, "partitions"),
     Note(TESTED, "loaded", ("queue f",)),
 )
-COUNTS = "1 weakness, 5 assumptions, 1 lossy queue, 3 untested items"
-SINGLE = "High availability was not tested, because the stack has one broker."
 
 
 def run_of(outcome="passed", ids=("N1",), changes=None, **fields):
@@ -36,31 +40,24 @@ def run_of(outcome="passed", ids=("N1",), changes=None, **fields):
     return run.model_copy(update={"scenarios": [replace(record, **changes or {}) for record in run.scenarios]})
 
 
-@pytest.mark.parametrize(("outcome", "start"), [("passed", "SAFE: every scenario passed."), ("failed", "NOT SAFE: ")])
-def test_each_caveat_is_counted_once_and_listed(tmp_path, outcome, start):
+@pytest.mark.parametrize(("outcome", "verdict"), [("passed", "SAFE"), ("failed", "NOT SAFE")])
+def test_each_caveat_is_counted_once_and_listed(outcome, verdict):
     deployment = Description("shop", (), "", "", assumptions=("a guess",), substitutions=("one", "two", "the third"))
     run = run_of(outcome, changes={"notes": NOTES}).model_copy(update={"deployment": deployment})
-    page.write(run, tmp_path)
 
-    [line] = format_final_lines(assess(run))
-
-    assert line.startswith(start)
-    assert line.endswith(f" The report lists what was assumed or not tested: {COUNTS}.")
-    assert COUNTS in format_markdown(build_document(run, tmp_path, "en"))
-    for report in ((tmp_path / "verdict.html").read_text(), format_markdown(build_document(run, tmp_path, "en"))):
-        assert [text for text in ("a race", "a guess", "the third", "queue e") if text not in report] == []
+    assert render_json(run)["verdict"] == verdict
+    assert count_caveats(run) == {KNOWN_RISK: 1, ASSUMPTION: 5, LOSS_BY_DESIGN: 1, NOT_TESTED: 3}
+    for report in (render_later_pages(run), render_markdown_text(run)):
+        assert list_missing(report, "a race", "a guess", "the third", "queue e") == []
 
 
 @pytest.mark.parametrize("fields", [{"settings": {"topology": "1node"}}, {"ids": ("B13",)}])
-def test_a_safe_single_broker_says_that_high_availability_was_not_tested(tmp_path, fields):
+@pytest.mark.parametrize("render", SUMMARIES.values(), ids=SUMMARIES)
+def test_a_safe_single_broker_says_that_high_availability_was_not_tested(fields, render):
     run = run_of(**fields)
-    page.write(run, tmp_path)
 
-    [line] = format_final_lines(assess(run))
-
-    assert (assess(run).exit_code, line[:5]) == (SAFE, "SAFE:")
-    assert line.endswith(SINGLE)
-    assert SINGLE in (tmp_path / "verdict.html").read_text()
+    assert (assess(run).exit_code, assess(run).verdict) == (SAFE, "safe")
+    assert ENGLISH("single_broker") in render(run)
 
 
 @pytest.mark.parametrize("status", [1, 2])
@@ -69,10 +66,9 @@ def test_an_unsupported_setting_is_undecided_and_named_once(status):
     run = run_of("undecided", changes={"exception": error}, not_reached=["t.py::c"], exit_status=status)
 
     assert assess(run).exit_code == NO_VERDICT
-    assert format_final_lines(assess(run))[-1] == (
-        "UNDECIDED: no scenario failed, but this configuration prevents a verdict: no virtual host can be added. "
-        "See shop/rabbitmq.conf:7. Tested: the reference stack (3node)."
-    )
+    line = render_last_line(run)
+    assert line.startswith("UNDECIDED:")
+    assert [line.count(part) for part in (error.message, "shop/rabbitmq.conf:7")] == [1, 1]
 
 
 @pytest.mark.parametrize(
@@ -93,7 +89,7 @@ def test_resume_is_advised_only_where_the_same_input_can_become_safe(fields, is_
     run = run_of("undecided", not_reached=["t.py::c"], **fields)
     run.scenarios.append(replace(run.scenarios[0], nodeid="t.py::d", kind="promise", outcome="undecided"))
 
-    assert ("--rmq-resume=run-1" in format_final_lines(assess(run))[-1]) == is_advised
+    assert ("resume=run-1" in render_last_line(run)) == is_advised
 
 
 @pytest.mark.parametrize(("code", "is_said"), [("not_applicable", True), ("shard", False)])
@@ -101,7 +97,7 @@ def test_verdict_says_that_power_cuts_do_not_apply(code, is_said):
     power_cut = Deselected(nodeid="t.py::c", ids=("G20",), reason="requires disc nodes only", code=code)
     settings = {"disks": Setting(value="auto", source="default")}
 
-    line = format_final_lines(assess(run_of().model_copy(update={"left_out": [power_cut], "settings": settings})))[-1]
+    line = render_last_line(run_of().model_copy(update={"left_out": [power_cut], "settings": settings}))
 
-    assert ("Power cuts were not tested." in line) is is_said
+    assert (ENGLISH("power_cuts_untested") in line) is is_said
     assert line.startswith("SAFE") is is_said

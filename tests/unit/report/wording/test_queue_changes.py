@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.model.queues.changes import DEAD_LETTERS, SOURCE, UNROUTABLE
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.known_draft import format_draft
 from pytest_rmqha.report.wording.queue_changes import MAX_CHANGES, describe_queue_changes
@@ -15,11 +16,14 @@ from pytest_rmqha.rules.changes.queues import compare_queues
 from tests.support.inputs.balancer_pair import write_pair
 from tests.support.inputs.read_folders import read_stack
 from tests.support.known_failures import append_draft, read_baseline
+from tests.support.reports import (
+    list_figures,
+    list_missing,
+)
 
 LOST = "definitions.lost-dead-letter-route"
 UNBOUND = "definitions.unbound-dead-letter-route"
 ROUTE = {"dead-letter-exchange": "dlx", "dead-letter-routing-key": "failed"}
-DROPPED = "dead letters are now dropped"
 
 
 def build_queue(name, queue_type="quorum", settings=None):
@@ -72,8 +76,17 @@ def change(tmp_path):
     return read_both
 
 
-def describe(stacks):
-    return [text.rpartition(" (")[0] for text in describe_queue_changes(ENGLISH, compare_queues(*stacks))]
+def list_changes(stacks):
+    """Return the queues of each change, with the old and the new value of each setting."""
+    changes = []
+    for change in compare_queues(*stacks):
+        settings = {setting.setting: (setting.before, setting.after) for setting in change.settings}
+        changes.append(([queue.name for queue in change.queues], settings))
+    return changes
+
+
+def list_cut_routes(change):
+    return [setting.setting for setting in change.settings if setting.cuts_route]
 
 
 def quote(line):
@@ -91,37 +104,44 @@ def adopt(tmp_path, agreement=""):
 def test_queues_with_the_same_change_share_a_line_that_cites_the_changed_key(change):
     stacks = change({"policies": [build_policy("work", "^work", ROUTE | {"max-length": 9})]})
 
-    assert describe(stacks) == ["work.a, work.b in vhost /: max-length none → 9; overflow none → drop-head"]
+    assert list_changes(stacks) == [(["work.a", "work.b"], {"max-length": ("", "9"), "overflow": ("", "drop-head")})]
     (queue_change,) = compare_queues(*stacks)
     assert list(map(quote, queue_change.lines)) == [("new", '"max-length": 9')]
+    (text,) = describe_queue_changes(ENGLISH, [queue_change])
+    assert list_missing(text, "work.a", "work.b", "max-length", "drop-head", "export.json:") == []
 
 
 def test_setting_that_moves_from_a_policy_to_arguments_is_no_change(change):
     queues = [build_queue("work.a", settings=ROUTE), build_queue("work.b", settings=ROUTE), FAILED, MAIL]
 
-    assert describe(change({"policies": [], "queues": queues})) == []
+    assert list_changes(change({"policies": [], "queues": queues})) == []
 
 
 @pytest.mark.parametrize(
     ("queue", "effect"),
     [
-        (build_queue("failed", "classic"), "type quorum → classic; replicas 3 → 1; delivery-limit 20 → none"),
-        (build_queue("failed", settings={"quorum-initial-group-size": 1}), "replicas 3 → 1"),
-        (build_queue("failed", settings={"message-ttl": 500}), "message-ttl none → 500 ms"),
-        (build_queue("failed", settings={"delivery-limit": -1}), "delivery-limit 20 → none"),
+        (
+            build_queue("failed", "classic"),
+            {"type": ("quorum", "classic"), "replicas": ("3", "1"), "delivery-limit": ("20", "")},
+        ),
+        (build_queue("failed", settings={"quorum-initial-group-size": 1}), {"replicas": ("3", "1")}),
+        (build_queue("failed", settings={"message-ttl": 500}), {"message-ttl": ("", "500 ms")}),
+        (build_queue("failed", settings={"delivery-limit": -1}), {"delivery-limit": ("20", "")}),
     ],
 )
 def test_effective_settings_include_the_defaults(change, queue, effect):
     stacks = change({"queues": [*WORK, queue, MAIL]})
 
-    assert describe(stacks) == [f"failed in vhost /: {effect}"]
+    assert list_changes(stacks) == [(["failed"], effect)]
 
 
 def test_removed_last_binding_is_cited_in_the_deployed_file(change):
     stacks = change({"bindings": [TO_FAILED]})
 
-    assert describe(stacks) == [f"mail in vhost /: {ENGLISH('queue_no_source')}"]
-    assert [quote(line)[0] for line in compare_queues(*stacks)[0].lines] == ["old"]
+    (queue_change,) = compare_queues(*stacks)
+    assert list_cut_routes(queue_change) == [SOURCE]
+    assert ENGLISH("queue_no_source") in describe_queue_changes(ENGLISH, [queue_change])[0]
+    assert [quote(line)[0] for line in queue_change.lines] == ["old"]
 
 
 def test_long_list_is_cut_and_keeps_the_lost_route_first(change):
@@ -130,8 +150,8 @@ def test_long_list_is_cut_and_keeps_the_lost_route_first(change):
 
     texts = describe_queue_changes(ENGLISH, changes)
 
-    assert texts[0].startswith(f"mail in vhost /: {DROPPED}")
-    assert texts[MAX_CHANGES:] == [f"further queues that change: {21 - MAX_CHANGES}"]
+    assert list_missing(texts[0], "mail", ENGLISH("queue_no_dead_letters")) == []
+    assert [list_figures(text) for text in texts[MAX_CHANGES:]] == [[21 - MAX_CHANGES]]
 
 
 @pytest.mark.parametrize(
@@ -147,7 +167,7 @@ def test_long_list_is_cut_and_keeps_the_lost_route_first(change):
 )
 def test_lost_route_is_shown_and_fails_with_the_draft_alone_until_it_is_accepted(change, tmp_path, sections, rule):
     stacks = change(sections)
-    assert DROPPED in describe(stacks)[0]
+    assert DEAD_LETTERS in list_cut_routes(compare_queues(*stacks)[0])
     assert compare_queues(*stacks)[0].lines
 
     baseline = read_baseline(tmp_path / "new", adopt(tmp_path))
@@ -232,6 +252,8 @@ def test_queue_behind_a_former_alternate_exchange_is_shown(is_argument, has_othe
 
     stacks = change({"exchanges": [*exchanges, events], "policies": [POLICY]}, deployed)
 
-    (text,) = describe(stacks)
-    assert text.startswith("work.a in vhost /: no longer receives the messages that events cannot route")
-    assert text.endswith("→ nothing that the files show") != has_other_binding
+    (queue_change,) = compare_queues(*stacks)
+    (text,) = describe_queue_changes(ENGLISH, [queue_change])
+    assert list_missing(text, "work.a", ENGLISH("queue_no_unroutable", exchanges="events")) == []
+    assert UNROUTABLE in list_cut_routes(queue_change)
+    assert (SOURCE in {setting.setting for setting in queue_change.settings}) != has_other_binding

@@ -7,9 +7,10 @@ import pytest
 from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES, Words
 from pytest_rmqha.report.wording.causes import CauseText, Step
 from pytest_rmqha.report.wording.repeated_advice import omit_repeated_advice
-from pytest_rmqha.results.model import Check
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
-from tests.support.summaries import make_failed_record, summarise
+from tests.support.reports import (
+    list_figures,
+)
 
 
 def make_cause(fix: str, step: Step | None = None) -> CauseText:
@@ -45,22 +46,16 @@ def test_only_a_long_remedy_is_replaced_as_a_whole() -> None:
     long_fix = "Change the line. " * 10
     causes = map(make_cause, ["Remove it.", long_fix, "Remove it.", long_fix])
 
-    assert shorten(*causes) == ["Remove it.", long_fix, "Remove it.", "As for cause 2."]
+    *kept, reference = shorten(*causes)
+    assert kept == ["Remove it.", long_fix, "Remove it."]
+    assert list_figures(reference) == [2]
 
 
 def test_changes_of_one_step_refer_to_the_first_of_that_step() -> None:
     steps = [Step("V12", "With C."), Step("V6", "With D."), Step("V12", "With A.")]
 
-    assert shorten(*(make_cause(f"Do it. {step.advice}", step) for step in steps)) == [
-        "Do it. With C.",
-        "Do it. With D.",
-        "Do it. Make this change in the same step as that of cause 1.",
-    ]
+    *kept, shortened = shorten(*(make_cause(f"Do it. {step.advice}", step) for step in steps))
 
-
-def test_summary_says_once_where_the_logs_are() -> None:
-    records = [make_failed_record(name, Check("x", "failed", f"{name} was slow")) for name in ("N1", "V1")]
-
-    fixes = [line for line in summarise(*records) if "Fix:" in line]
-
-    assert fixes == [f"    Fix:  {ENGLISH('fix_read_logs')}", "    Fix:  None is known; see cause 1."]
+    assert kept == ["Do it. With C.", "Do it. With D."]
+    assert shortened.startswith("Do it. ")
+    assert list_figures(shortened) == [1]

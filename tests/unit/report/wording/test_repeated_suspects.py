@@ -5,9 +5,11 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.report.html import page
-from pytest_rmqha.results.model import Manifest
-from tests.support.summaries import LIMIT, LOSS, make_failed_record, summarise
+from tests.support.reports import (
+    render_markup,
+    render_terminal,
+)
+from tests.support.summaries import LIMIT, LOSS, make_failed_record, make_manifest
 
 TIMEOUT = Location("haproxy.cfg", 9, "timeout client 1s", "closes idle connections", "Raise it.")
 RECORDS = [
@@ -18,21 +20,21 @@ RECORDS = [
 
 
 @pytest.fixture(params=["terminal", "HTML"])
-def report(request, tmp_path):
-    manifest = Manifest(run="r", settings={}, scenarios=RECORDS, left_out=[])
+def report(request):
+    """Provide the part of a report that lists each failed check."""
+    manifest = make_manifest(*RECORDS)
     if request.param == "terminal":
-        return "\n".join(summarise(*RECORDS, verbose=True)).partition("\nfault  ")[2]
-    page.write(manifest, tmp_path)
-    return (tmp_path / "verdict.html").read_text().partition('id="section-appendix"')[2]
+        short = render_terminal(manifest).splitlines()
+        return "\n".join(line for line in render_terminal(manifest, verbose=True).splitlines() if line not in short)
+    return render_markup(manifest).partition('id="section-appendix"')[2]
 
 
 def test_shared_cause_is_given_once(report):
     assert report.count(LIMIT.why) == 1
-    assert report.count("Same lines as above (G4): my stack/topology.json:21") == 2
+    assert report.count(LIMIT.position) == len(RECORDS)
 
 
 def test_each_failure_keeps_its_message_and_its_own_suspects(report):
     assert "publishers were not served" in report
     assert "the backlog was lost" in report
     assert TIMEOUT.why in report
-    assert "No line of the configuration" not in report

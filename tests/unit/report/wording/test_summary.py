@@ -1,7 +1,11 @@
-"""The terminal summary: the table of faults, the failures, the notes and the counts."""
+"""The terminal summary: the table of faults, the failures, the notes and the counts.
+
+``tests/snapshots`` has its sentences and its layout.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import date
 
@@ -11,94 +15,59 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.plugin.runtest.error_record import to_error
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.fault_table import MAX_ROWS
 from pytest_rmqha.report.wording.known_failures import describe_groups
 from pytest_rmqha.results.known.comparison import compare
 from pytest_rmqha.results.known.entries import Standing
-from pytest_rmqha.results.model import Deselected, Error
+from pytest_rmqha.results.model import Deselected, Error, Manifest
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.causes import CauseKind
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
-from tests.support.summaries import LIMIT, LOSS, make_failed_record, make_record, read_first_row, summarise
+from tests.support.reports import (
+    SUMMARIES,
+    claims_no_loss,
+    list_figures,
+    list_missing,
+    render_terminal,
+)
+from tests.support.summaries import (
+    LIMIT,
+    LOSS,
+    make_failed_record,
+    make_manifest,
+    make_record,
+    summarise,
+)
 
 
-def test_safe_run_is_summarised() -> None:
-    lines = summarise(
-        make_record("G3"),
-        make_record("G10"),
-        make_record("N1", play="kill", outage=4.25),
-        make_record("N5", play="kill", outage=4.25),
-        make_record("S1", DEMONSTRATION, play="restarts", outage=90.0, lost=500),
-        make_record("S2", play="restarts", outage=90.0, lost=500),
-        left_out=[
-            Deselected("a", ("N3",), "nightly", code="profile", profile="nightly"),
-            Deselected("b", ("C2",), "requires a RAM node"),
-        ],
-        again="rmqha verify",
-    )
+def test_many_faults_are_summed_up_unless_verbose() -> None:
+    outages = [number + 0.5 for number in range(30)]
+    run = make_manifest(*(make_record("N1", play=f"kill {outage}", outage=outage) for outage in outages))
 
-    assert lines == [
-        "fault                                                      lost  outage  result",
-        "no fault (G3 G10)                                             -       -  passed",
-        "queue leader killed (N1 N5)                                   0   4.2 s  passed",
-        "rolling restart, mirrors unsynchronised (S1 S2)  500 (intended)  90.0 s  passed",
-        "",
-        "not tested: real servers and their network; power cuts; your application; other protocols (messages",
-        "  were tracked only over AMQP 0-9-1); scenarios of the nightly profile (1)",
-        "2 tests deselected (see -v): 1 by profile, 1 not applicable",
-        "6 tests, including 1 demonstration: 6 passed",
-        "to repeat: rmqha verify",
-        "",
-        "Next: Read what was assumed or not tested. If that is acceptable, sign the report.",
-        "SAFE: no confirmed message was lost. Longest outage: 4.2 s. Report: reports/r/verdict.html",
-    ]
-
-
-def test_many_faults_are_summed_up_in_one_table_unless_verbose() -> None:
-    records = [make_record("N1", play=f"kill {number}", outage=float(number)) for number in range(MAX_ROWS + 1)]
-
-    assert summarise(*records)[:7] == [
-        "fault                       lost  outage  result",
-        "Broker killed                  0   8.0 s  passed",
-        "Network cut                    -       -  not tested",
-        "Restart in the wrong order     -       -  not tested",
-        "Virtual IP (VIP) dropped       -       -  not tested",
-        "The report, or -v, has the figures of each fault.",
-        "",
-    ]
-    assert "(N1)" not in "\n".join(summarise(*records))
-    detailed = "\n".join(summarise(*records, verbose=True))
-    assert detailed.count("(N1)") == len(records)
-    assert "Broker killed" not in detailed
+    assert set(list_figures(render_terminal(run))).intersection(outages) == {max(outages)}
+    assert set(list_figures(render_terminal(run, verbose=True))).issuperset(outages)
 
 
 def test_tests_with_the_same_problem_are_shown_once() -> None:
-    lines = summarise(*(make_failed_record(name, LOSS, play="kill", lost=54) for name in ("G4", "G5")))
+    run = make_manifest(*(make_failed_record(name, LOSS, play="kill", lost=54) for name in ("G4", "G5")))
 
-    assert read_first_row(lines).split()[-3:] == ["54", "-", "FAILED"]
-    assert lines[:7] == [
-        "causes, worst first:",
-        " 1. Scenario failed: each durable queue survives the loss of its home node",
-        '    my stack/topology.json:21   "x-delivery-limit": 0 (a redelivery drops the message)',
-        "    Seen: queue's home node killed: 54 were lost (G4, G5)",
-        "    State: rmq1 logged x",
-        "    Fix:  remove it",
-        "",
-    ]
+    text = render_terminal(run)
+
+    assert [text.count(part) for part in (LIMIT.text, LIMIT.why, LIMIT.fix, *LOSS.findings)] == [1, 1, 1, 1]
+    assert 2 * 54 not in list_figures(text)
 
 
-def test_a_stack_that_did_not_start_is_one_row_and_one_failure() -> None:
+def test_a_stack_that_did_not_start_is_one_failure() -> None:
     error = Error("InvariantNotUpheld", "two VIP holders", stack_not_up=True)
-    lines = summarise(*(make_failed_record(name, exception=error) for name in ("G1", "N1", "N2", "V1")))
+    run = make_manifest(*(make_failed_record(name, exception=error) for name in ("G1", "N1", "N2", "V1")))
 
-    assert read_first_row(lines).startswith("stack not started (G1 N1 N2 V1) ")
-    assert lines[1:3] == [" 1. The stack does not start", "    Seen: two VIP holders"]
-    assert not any(line.startswith(" 2. ") for line in lines)
+    assert [cause.kind for cause in assess(run).causes] == [CauseKind.NO_START]
+    assert render_terminal(run).count(error.message) == 1
 
 
 def test_an_exception_that_is_not_a_check_is_shown_too() -> None:
-    lines = summarise(make_failed_record("N1", LOSS, exception=Error("KeyError", "not found: q")))
+    run = make_manifest(make_failed_record("N1", LOSS, exception=Error("KeyError", "not found: q")))
 
-    assert "    Seen: queue leader killed: 54 were lost (N1)" in lines
-    assert "    Seen: queue leader killed: not found: q (N1)" in lines
+    assert list_missing(render_terminal(run), LOSS.message, "not found: q") == []
 
 
 def test_only_the_verbose_summary_names_the_class_of_an_error() -> None:
@@ -108,7 +77,7 @@ def test_only_the_verbose_summary_names_the_class_of_an_error() -> None:
     summary = "\n".join(summarise(record))
 
     assert "KeyError" not in summary + error.summary
-    assert "Seen: not found: q" in summary
+    assert error.message in summary
     assert "KeyError" in "\n".join(summarise(record, verbose=True))
 
 
@@ -118,40 +87,40 @@ def test_text_is_wrapped_without_breaking_a_path() -> None:
 
     assert " ".join(lines[:-1]).count("word") == 50
     assert all(len(line) <= 60 or location.position in line for line in lines)
-    assert any(line.startswith(f"    {location.position}   ") for line in lines)
+    assert any(location.position in line for line in lines[:-1])
     assert lines[-1].startswith("NOT SAFE: ")
 
 
-@pytest.mark.parametrize(("lost", "cell"), [(0, "  12 unverified"), (3, "  3 (allowed), 12 unverified")])
-def test_unverified_messages_are_never_shown_as_no_loss(lost: int, cell: str) -> None:
-    lines = summarise(make_record("N1", outage=1.5, lost=lost, undecided=12, why_undecided="big could not be read"))
+@pytest.mark.parametrize("lost", [0, 37])
+@pytest.mark.parametrize("render", SUMMARIES.values(), ids=SUMMARIES)
+def test_unverified_messages_are_never_shown_as_no_loss(lost: int, render: Callable[[Manifest], str]) -> None:
+    text = render(make_manifest(make_record("N1", outage=1.5, lost=lost, undecided=412, why_undecided="big is down")))
 
-    assert cell in lines[1]
-    assert "unverified messages: big could not be read" in lines
+    assert 412 in list_figures(text)
+    assert lost == 0 or lost in list_figures(text)
+    assert not claims_no_loss(text)
 
 
 def test_a_loss_is_not_intended_if_a_promise_of_the_same_experiment_failed() -> None:
-    lines = summarise(
-        make_failed_record("N1", LOSS, play="kill", lost=54), make_record("N15", DEMONSTRATION, play="kill", lost=54)
-    )
+    shown = make_record("N15", DEMONSTRATION, play="kill", lost=54)
+    failed = make_failed_record("N1", LOSS, play="kill", lost=54)
+    intended = ENGLISH("n_intended", n=54)
 
-    assert "intended" not in lines[1]
+    assert intended in render_terminal(make_manifest(shown))
+    assert intended not in render_terminal(make_manifest(failed, shown))
 
 
 def test_details_come_with_verbose() -> None:
-    records = [make_record(name, play="kill", outage=1.5, duplicated=3, unknown=7) for name in ("N1", "N5")]
-    left_out = [Deselected("b", ("C2",), "requires a RAM node")]
-    details = {"queue leader killed: 3 duplicated, 7 unconfirmed", "deselected C2: requires a RAM node"}
+    record = make_record("N1", play="kill", outage=1.5, duplicated=313, unknown=727)
+    run = make_manifest(record, left_out=[Deselected("b", ("C2",), "requires a RAM node")])
+    details = ["313", "727", "requires a RAM node"]
 
-    assert details <= set(summarise(*records, left_out=left_out, verbose=True))
-    assert not details & set(summarise(*records, left_out=left_out))
+    assert list_missing(render_terminal(run, verbose=True), *details) == []
+    assert list_missing(render_terminal(run), *details) == details
 
 
 def test_access_to_a_kept_stack_is_shown() -> None:
-    assert summarise(kept=["AMQP 198.18.40.46:5672"]) == [
-        "the stack is still running (--rmq-keep):",
-        "  AMQP 198.18.40.46:5672",
-    ]
+    assert "AMQP 198.18.40.46:5672" in render_terminal(make_manifest(kept=["AMQP 198.18.40.46:5672"]))
     assert summarise() == []
 
 
@@ -159,10 +128,10 @@ def test_a_failed_start_with_several_suspects_is_one_cause() -> None:
     suspects = tuple(Location(f"{name}.conf", 1, "x", fix=f"Correct {name}.") for name in ("first", "second"))
     error = Error("InvariantNotUpheld", "two VIP holders", suspects, stack_not_up=True)
 
-    text = "\n".join(summarise(make_failed_record("G1", exception=error)))
+    run = make_manifest(make_failed_record("G1", exception=error))
 
-    assert "first.conf:1" in text and "second.conf:1" in text
-    assert "\n 2. " not in text
+    assert list_missing(render_terminal(run), "first.conf:1", "second.conf:1") == []
+    assert len(assess(run).causes) == 1
 
 
 def test_a_failed_start_is_one_new_cause_however_many_shards_have_seen_it() -> None:
@@ -172,4 +141,4 @@ def test_a_failed_start_is_one_new_cause_however_many_shards_have_seen_it() -> N
 
     [cause] = describe_groups(ENGLISH, baseline, compare(baseline, records))[Standing.NEW]
 
-    assert (cause.title, len(cause.details)) == ("The stack does not start", 1)
+    assert len(cause.details) == 1

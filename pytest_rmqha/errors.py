@@ -161,6 +161,7 @@ class UserInputError(Exception):
     ``remedy`` is a sentence, or the ``advice`` from which that is rendered: the alternatives, the likeliest first.
     A ``note`` follows it on a line of its own. A line break in any part is escaped, unless that part is ``Lines``.
     ``overridable`` means that an entry in ``rmqha.yaml`` can solve the problem, so ``rmqha init`` drafts that file.
+    ``code`` identifies the error where ``what`` does not. It is never printed, so it survives a rewording.
     """
 
     locations: tuple[Location, ...] = ()
@@ -175,6 +176,7 @@ class UserInputError(Exception):
         *,
         note: str = "",
         overridable: bool = False,
+        code: str = "",
     ) -> None:
         self.advice: tuple[Advice, ...] = () if isinstance(remedy, str) else tuple(remedy)
         self.remedy = remedy if isinstance(remedy, str) else format_advice(remedy)
@@ -182,6 +184,7 @@ class UserInputError(Exception):
             self.remedy = join_lines([end_sentence(self.remedy), note])
         super().__init__(what, got, allowed, self.remedy)
         self.note = note
+        self.code = code
         self.what = what
         self.got = got
         self.allowed = allowed

@@ -70,7 +70,7 @@ class SeveralProblems(UserInputError):
 
         remedy = Lines(join_lines(lines).removesuffix("."))  # the error adds the last full stop itself
         overridable = any(error.overridable for error in [first, *others[:MAX_SHOWN]])
-        super().__init__(first.what, first.got, first.allowed, remedy, overridable=overridable)
+        super().__init__(first.what, first.got, first.allowed, remedy, overridable=overridable, code=first.code)
         self.errors = tuple(errors)
         self.locations = first.locations
         self.advice = (advice,) if advice else ()

@@ -198,4 +198,4 @@ def _reject_overlooked_cluster(deployment: Deployment, overrides: Overrides) -> 
     step = verify_command(deployment.main_file) if deployment.main_file else draft_roles([broker], StatedRole.BROKER)
     single = advise(step, when="to test only one broker instead, which is never SAFE")
     got = concatenate("one broker that can be tested, and ", str(error.got))
-    raise UserInputError(error.what, got, error.allowed, [*error.advice, single], note=error.note)
+    raise UserInputError(error.what, got, error.allowed, [*error.advice, single], note=error.note, code=error.code)

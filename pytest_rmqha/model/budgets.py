@@ -32,7 +32,7 @@ class Budgets:
 
     def __call__(self, name: str, default: Budget | float) -> Budget:
         if name not in BUDGETS:
-            raise UserInputError("budget", name, ", ".join(BUDGETS), "use one of these names")
+            raise UserInputError("budget", name, ", ".join(BUDGETS), "use one of these names", code="unknown_budget")
         return Budget(self.stated.get(name, to_budget(default).stated), name)
 
     def of(self, situation: str, measure: str) -> Budget:

@@ -153,7 +153,8 @@ class Objectives:
         """Return the limit in seconds, before ``--rmq-budget-scale`` is applied."""
         if measure not in list_metrics(situation):
             known = ", ".join(list_metrics(situation) or SITUATIONS)
-            raise UserInputError("objective", f"{situation}, {measure}", known, "use one of these names")
+            name = f"{situation}, {measure}"
+            raise UserInputError("objective", name, known, "use one of these names", code="unknown_objective")
         if (situation, measure) in self.agreed:
             return self.agreed[situation, measure]
 

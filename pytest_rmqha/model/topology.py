@@ -216,9 +216,8 @@ class Topology:
             if name in (member.service, member.hostname):
                 return member
         known = ", ".join(member.service for member in self.members)
-        raise UserInputError(
-            f"member of topology {self.name}", name, known, "use a service name or a host name from the Compose file"
-        )
+        remedy = "use a service name or a host name from the Compose file"
+        raise UserInputError(f"member of topology {self.name}", name, known, remedy, code="unknown_member")
 
 
 @dataclass(frozen=True)

@@ -97,7 +97,7 @@ def reporting_to_test(config: pytest.Config) -> Iterator[None]:
 def describe_problem(error: UserInputError | HarnessError) -> str:
     """Return the message of an error. The usual advice for a missing engine assumes a clone of this project."""
     if isinstance(error, EngineUnavailable):
-        error = UserInputError(error.what, error.got, error.allowed, ENGINE_REMEDY)
+        error = UserInputError(error.what, error.got, error.allowed, ENGINE_REMEDY, code=error.code)
     if not isinstance(error, UserInputError):
         return str(error)
     finding, _, remedy = str(error).rpartition(". To do: ")

@@ -165,7 +165,8 @@ def find_interface(host: str, stated: str, statements: Iterable[Statement]) -> s
             "test a copy of the folder, whose files name only the interface on which clients reach RabbitMQ. "
             "rmqha accept has no such limit, and needs the folder unchanged"
         )
-        raise UserInputError(what, " and ".join(interfaces), "one interface, because a copy has one network", remedy)
+        allowed = "one interface, because a copy has one network"
+        raise UserInputError(what, " and ".join(interfaces), allowed, remedy, code="several_interfaces")
     [interface] = interfaces
     if not INTERFACE.fullmatch(interface):
         raise UserInputError(what, interface, "a name such as ens192", "write the name of the server's interface")

@@ -90,7 +90,9 @@ def complete_advice(error: UserInputError, folder: Path, named_path: Path, load:
         steps = "the first alternative" if len(alternatives) > 1 else "these steps"
         warning = concatenate(f"One more problem remains after {steps}: ", remaining_problem)
         note = join_lines([end_sentence(note), warning]) if note else warning
-    return UserInputError(error.what, error.got, error.allowed, alternatives, note=note, overridable=error.overridable)
+    return UserInputError(
+        error.what, error.got, error.allowed, alternatives, note=note, overridable=error.overridable, code=error.code
+    )
 
 
 def _can_try(advice: Advice) -> bool:

@@ -148,7 +148,7 @@ def _raise_problems(problems: Problems, draft: Deployment | None) -> None:
         names_other_folder = any(isinstance(step, VerifyCommand) for advice in error.advice for step in advice.steps)
         if draft is None or names_other_folder:  # the draft shows nothing about that folder
             raise
-        refusal = ImportRefused(*error.args, overridable=error.overridable)
+        refusal = ImportRefused(*error.args, overridable=error.overridable, code=error.code)
         refusal.advice = error.advice
         refusal.locations = error.locations
         refusal.problems = problems

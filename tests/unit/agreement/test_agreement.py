@@ -212,8 +212,10 @@ def test_default_objective_allows_for_the_default_tick_time() -> None:
 
 
 def test_invalid_objective_is_refused() -> None:
-    with pytest.raises(UserInputError, match="objective: got cold_start, failover"):
+    with pytest.raises(UserInputError) as refusal:
         Objectives()("cold_start", "failover")
+
+    assert (refusal.value.code, refusal.value.got) == ("unknown_objective", "cold_start, failover")
 
 
 def test_published_schema_is_that_of_the_models() -> None:

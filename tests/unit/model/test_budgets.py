@@ -17,5 +17,7 @@ def test_stated_budget_overrides_only_its_own_default() -> None:
 
 
 def test_unknown_budget_is_refused_with_the_valid_names() -> None:
-    with pytest.raises(UserInputError, match=r"budget.*puplishing.*publishing, delivery"):
+    with pytest.raises(UserInputError, match=r"puplishing.*publishing, delivery") as refusal:
         Budgets()("puplishing", seconds(1))
+
+    assert refusal.value.code == "unknown_budget"

@@ -187,7 +187,7 @@ class Puller:
             if not self._advice:
                 raise
             remedy = concatenate(f"{self._advice}. Otherwise, ", error.remedy)
-            raise UserInputError(error.what, error.got, error.allowed, remedy) from error
+            raise UserInputError(error.what, error.got, error.allowed, remedy, code=error.code) from error
         except ToolFailed as error:
             if not self._advice:
                 raise

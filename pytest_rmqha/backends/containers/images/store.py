@@ -182,6 +182,7 @@ def require_series(image: str, version_found: str, series: str) -> None:
             f"{series}, but {image} contains {version_found}",
             f"the series of the image ({image_series})",
             f"use --rmq-version={image_series}, or omit the option to detect the series from the image",
+            code="image_of_other_series",
         )
 
 

@@ -92,8 +92,9 @@ def test_without_balancers_there_is_no_vip() -> None:
 def test_a_member_is_found_by_service_or_host_name() -> None:
     topology = from_compose(GOOD, "two")
     assert topology.member("a") is topology.member("host40")
-    with pytest.raises(UserInputError, match="member of topology two: got c; expected a, b, lb1, lb2"):
+    with pytest.raises(UserInputError, match="a, b, lb1, lb2") as refusal:
         topology.member("c")
+    assert (refusal.value.code, refusal.value.got) == ("unknown_member", "c")
 
 
 def drop_brokers(config: dict[str, Any]) -> None:

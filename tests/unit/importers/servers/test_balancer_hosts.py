@@ -62,8 +62,10 @@ def test_single_interface_is_not_merged(tmp_path):
     ids=["same-router-id", "different-peers"],
 )
 def test_instances_that_cannot_share_an_interface_are_refused(changes, tmp_path):
-    with pytest.raises(UserInputError, match="one interface, because a copy has one network"):
+    with pytest.raises(UserInputError) as refusal:
         load_servers(tmp_path, *changes)
+
+    assert refusal.value.code == "several_interfaces"
 
 
 @pytest.mark.parametrize("path", ["/etc/haproxy/sites/page.cfg", "/etc/haproxy/sites", "/etc/haproxy/sites/"])

@@ -102,8 +102,9 @@ def test_haproxy_without_amqp_needs_a_role(tmp_path, role, balancers):
 
 def test_only_a_copy_is_limited_to_one_interface(tmp_path):
     stated = "hosts:\n  lb1: {interface: ens4}\n"
-    with pytest.raises(UserInputError, match="a copy has one network"):
+    with pytest.raises(UserInputError) as refusal:
         write_and_load(tmp_path, STACK | {"rmqha.yaml": stated})
+    assert refusal.value.code == "several_interfaces"
 
     hosts = load_deployment(tmp_path, is_copy=False).topology.hosts
     assert [host.interface for host in hosts if host.name == "lb1"] == ["ens3"]

@@ -86,14 +86,10 @@ def test_series_that_contradicts_the_image_is_refused(
 ) -> None:
     image_versions["rabbitmq:4.2-management"] = "4.2.8"
 
-    with pytest.raises(
-        UserInputError,
-        match=(
-            rf"RabbitMQ release series: got {stated}, but rabbitmq:4\.2-management contains 4\.2\.8; "
-            r".*use --rmq-version=4\.2,"
-        ),
-    ):
+    with pytest.raises(UserInputError, match=rf"{stated}.*4\.2\.8.*--rmq-version=4\.2,") as refusal:
         resolve_series(make_settings(image="rabbitmq:4.2-management", version=stated), load_three_nodes)
+
+    assert refusal.value.code == "image_of_other_series"
 
 
 def test_image_older_than_every_series_is_refused(image_versions: dict[str, str], load_three_nodes: Topology) -> None:

@@ -60,10 +60,8 @@ def test_refused_ulimits_give_way_to_those_of_the_engine(tmp_path):
     stack = settle(load_project(tmp_path, ulimits={"nofile": 1_000_000, "memlock": -1, "nproc": 4096}))
 
     assert read_ulimits(stack) == {"nofile": (CEILING, CEILING), "nproc": (4096, 4096)}
-    assert sorted(note.text for note in stack.notes) == [
-        f"the engine does not grant the ulimit {name}, so the copy has the engine's own"
-        for name in ("memlock", "nofile")
-    ]
+    assert [note.kind for note in stack.notes] == ["assumption"] * 2
+    assert [name for name in ("memlock", "nofile", "nproc") if name in str(stack.notes)] == ["memlock", "nofile"]
 
 
 @pytest.mark.parametrize("ulimits", [{}, {"nofile": 1_000_000}])

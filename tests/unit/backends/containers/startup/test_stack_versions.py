@@ -128,6 +128,6 @@ def test_run_notes_a_balancer_of_another_series_than_planned(
 
     versions.check_running_version(stack, parse_settings([]))
 
-    assert [note.text.partition(". ")[0] for note in stack.notes] == [
-        f"{running} runs in the image {image}, although the plan assumed {planned}" for running, planned in differences
-    ]
+    for note, (running, planned) in zip(stack.notes, differences, strict=True):
+        assert note.kind == "assumption"
+        assert running in note.text and planned in note.text

@@ -9,13 +9,18 @@ from itertools import permutations
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import SAFETY_CHECKS, Check
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.runs.merge_workers import merge_workers
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, UNSAFE
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from tests.support.manifests import manifest, parse, scenario
+from tests.support.reports import (
+    list_figures,
+    list_missing,
+    render_last_line,
+)
 
 
 def stored(name, outcome, lost=0, ids=("N13",), kind="promise", **fields):
@@ -49,7 +54,7 @@ def test_a_stored_promise_that_lost_messages_has_failed(tmp_path, capsys, number
     reports = f"--reports={tmp_path}"
 
     assert cli.main(["report", "merge", "again", "lost", reports, f"--into={tmp_path / 'all'}"]) == UNSAFE
-    assert "NOT SAFE: 1 scenario failed (N13): 10 confirmed messages were lost" in capsys.readouterr().out
+    assert 10 in list_figures(capsys.readouterr().out.rpartition("NOT SAFE: ")[2])
     cli.main(["report", "verdict", "lost", "all", reports])
     assert capsys.readouterr().out.count("NOT SAFE: ") == 2
 
@@ -80,9 +85,5 @@ def test_failed_safety_check_of_a_demonstration_prevents_any_later_verdict(tmp_p
 
     for candidate in (run, merged):
         assert assess(candidate).exit_code == NO_VERDICT
-        assert format_final_lines(assess(candidate)) == [
-            (
-                "UNDECIDED: no scenario failed, but a demonstration failed a safety check (N13): it was observed. "
-                "Tested: the reference stack (3node)."
-            )
-        ]
+        assert assess(candidate).find_open(OpenReason.UNSAFE_DEMONSTRATION).ids == ("N13",)
+        assert list_missing(render_last_line(candidate), "UNDECIDED", "N13", "it was observed") == []

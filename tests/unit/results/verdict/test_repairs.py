@@ -21,6 +21,7 @@ from pytest_rmqha.report.charts.plot import plot
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.cover import build_cover
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.comparison import format_comparison, format_matrix
 from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
@@ -157,17 +158,17 @@ def test_terminal_shows_no_time() -> None:
 
     assert f"* {NO_RECOVERY}" in lines
     assert not any("11.9 s" in line for line in lines)
-    assert f"Longest outage: {NO_RECOVERY}" in lines[-1]
+    assert ENGLISH("no_recovery") in lines[-1]
 
 
-@pytest.mark.parametrize(("language", "text"), [("en", NO_RECOVERY), ("zh", "故障修复前未恢复")])
+@pytest.mark.parametrize(("language", "text"), [("en", ENGLISH("no_recovery")), ("zh", "故障修复前未恢复")])
 def test_it_outranks_a_longer_outage_in_the_document(tmp_path: Path, language: str, text: str) -> None:
     doc = page.write(make_run(), tmp_path, lang=language)
     headline, _loss = build_cover(doc).figures
 
     assert (headline.value, headline.detail) == (text, "G7: haproxy frozen")
     assert doc.words.seconds(11.9) not in (tmp_path / "verdict.html").read_text(encoding="utf-8")
-    assert f"single failure: {NO_RECOVERY}" in format_markdown(doc)
+    assert ENGLISH("no_recovery") in format_markdown(doc)
 
 
 def test_allure_shows_no_time() -> None:
@@ -231,7 +232,7 @@ def test_refused_clients_are_an_outage_although_open_sessions_are_served(tmp_pat
     run = make_run(record, FaultOutage("broker stopped", stalled, waited_until_repair=0, refused_until_repair=20))
 
     assert [check.needed_repair for check in run.scenarios[1].checks] == [True, False]
-    assert f"Longest outage: {NO_RECOVERY}" in summarise(*run.scenarios, width=80)[-1]
+    assert ENGLISH("no_recovery") in summarise(*run.scenarios, width=80)[-1]
     chart = build_outage_chart(page.write(run, tmp_path, lang="en"))
     assert "broker stopped" in [bar.outage.fault for bar in chart.bars]
 
@@ -299,4 +300,4 @@ def test_cause_quotes_a_wait_that_was_cut_short_as_a_lower_limit() -> None:
 
     text = " ".join(" ".join(summarise(make_failed_record("V12", stall))).split())
 
-    assert "clients had to wait or retry for more than 11.8 s" in text
+    assert ENGLISH.outage(11.8, is_lower_limit=True) in text

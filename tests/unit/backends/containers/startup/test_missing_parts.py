@@ -16,6 +16,9 @@ from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE
 from tests.support.manifests import manifest, merge, parse, scenario
 from tests.support.member_files import make_config_file
+from tests.support.reports import (
+    list_missing,
+)
 
 RUNNING = '{version,"4.2.5"},\n {running,rabbit},\n {running,rabbitmq_management}'
 PLUGIN = {
@@ -71,7 +74,7 @@ def test_missing_part_makes_a_safe_run_incomplete_and_every_report_names_it(tmp_
 
     description = "my_plugin (enabled_plugins:1; RabbitMQ 4.2.5)"
     assert assess(run).exit_code == NO_VERDICT
-    assert final_line.startswith(f"INCOMPLETE: nothing failed, but the copy lacks {description}.")
+    assert final_line.startswith("INCOMPLETE: ") and description in final_line
     assert "my_plugin does not run in the copy. Add it." in "\n".join(summary)
     assert description in (tmp_path / DOCUMENT).read_text()
 

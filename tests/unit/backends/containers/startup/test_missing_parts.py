@@ -16,9 +16,6 @@ from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE
 from tests.support.manifests import manifest, merge, parse, scenario
 from tests.support.member_files import make_config_file
-from tests.support.reports import (
-    list_missing,
-)
 
 RUNNING = '{version,"4.2.5"},\n {running,rabbit},\n {running,rabbitmq_management}'
 PLUGIN = {

@@ -14,7 +14,7 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults.disk import power_cut, power_cut_everywhere
 from pytest_rmqha.probes.power_cuts.loss import measure_age
-from pytest_rmqha.probes.power_cuts.power_cut import cut_power_under_load
+from pytest_rmqha.probes.power_cuts.power_cut import PowerCutWatch
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.queue_load import to_target
 
@@ -33,7 +33,10 @@ def measure(stage: Stage, *, everywhere: bool) -> str:
     stage.expect_loss("*", reason="the loss is being measured")
     fault = power_cut_everywhere(cluster) if everywhere else power_cut(cluster, home)
     targets = [to_target(home.api.queue(cluster.vhost, name)) for name in queues]
-    result = cut_power_under_load(stage, fault, targets, seconds(20))
+    watch = PowerCutWatch(stage, fault, targets, seconds(20))
+    with watch.publishing(), stage.chaos.inject(fault):
+        watch.observe_outage()
+    result = watch.result
     stage.is_broken_off = stage.chaos.stayed_down = bool(result.problems)
 
     losses = []

@@ -87,6 +87,8 @@ class Chaos:
         self.allowed_logs: tuple[AllowedLog, ...] = ()
         """The log lines that the faults so far are known to cause, including faults that were only partly injected."""
 
+        self.amend: Callable[[Fault], Fault] = lambda fault: fault
+        """Returns what ``inject`` injects, and yields, in place of a fault: the same one with a repair, for example."""
         self.before_injection: list[Callable[[Fault], None]] = []
         """These receive each fault that is about to be injected."""
         self.background_failure: InvariantNotUpheld | None = None
@@ -144,6 +146,7 @@ class Chaos:
         not clear. If the block raises, a failed heal becomes a note on that error, except that a stack which does not
         recover takes precedence over a HarnessError.
         """
+        fault = self.amend(fault)
         try:
             self._permit(fault, self.active)
             fault.refuse_what_is_there()

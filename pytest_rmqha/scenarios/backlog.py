@@ -33,7 +33,6 @@ class LeaderBacklog:
     queues: Sequence[str]
     victim: Node
     keeper: Node
-    _is_released: bool = False
 
     @contextlib.contextmanager
     def at_risk(self) -> Iterator[None]:
@@ -48,16 +47,10 @@ class LeaderBacklog:
             yield
         except Exception:  # any error is raised again, once the queues have consumers
             with contextlib.suppress(Exception):  # what is missing can then still be told from what is queued
-                if not self._is_released:
-                    self._start_readers()
+                self._start_readers()
             raise
-        self.release()
-
-    def release(self) -> None:
-        """Stop adding to the backlog, and start to read it. The end of ``at_risk`` does this at the latest."""
-        if not self._is_released:
-            self._stop_clients()
-            self._start_readers()
+        self._stop_clients()
+        self._start_readers()
 
     def await_further_messages(self, count: int, within: Budget) -> bool:
         """Return whether each queue confirms this many messages that the keeper's publisher has yet to send."""
@@ -124,7 +117,6 @@ class LeaderBacklog:
                 self.workload.stop(role=_name_holder(queue, side))
 
     def _start_readers(self) -> None:
-        self._is_released = True
         for queue in self.queues:
             self.workload.consume(queue, role=f"reader.{queue}", timed=False)
 

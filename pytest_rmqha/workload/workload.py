@@ -136,6 +136,8 @@ class Workload:
     """Puts the changes of peers and queue leaders from the brokers' logs on the timeline."""
     additions: list[Callable[[], contextlib.AbstractContextManager[object]]] = field(default_factory=list)
     """Further load, such as a backlog. Each begins once the clients run, and lasts for the block of ``running``."""
+    surroundings: list[Callable[[], contextlib.AbstractContextManager[object]]] = field(default_factory=list)
+    """Further load that begins before the clients start, and ends once their history has been collected."""
 
     @property
     def queue(self) -> str:
@@ -175,6 +177,14 @@ class Workload:
 
         Every queue must make progress before and after.
         """
+        with contextlib.ExitStack() as surroundings:
+            for begin in self.surroundings:
+                surroundings.enter_context(begin())
+            with self._running_clients(consume=consume, progress_within=progress_within):
+                yield self
+
+    @contextlib.contextmanager
+    def _running_clients(self, *, consume: bool, progress_within: Budget | float) -> Iterator[None]:
         if not self._is_prepared:
             self.prepare()
         self._is_prepared = False  # a later block needs a reset of its own
@@ -186,7 +196,7 @@ class Workload:
             with contextlib.ExitStack() as additions:
                 for begin in self.additions:
                     additions.enter_context(begin())
-                yield self
+                yield
         except BaseException:
             self._abort(drain=consume)
             raise

@@ -14,6 +14,7 @@ from functools import partial
 
 import pytest
 
+from pytest_rmqha.probes.brokers.metadata_leader import give_metadata_leadership
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
@@ -38,8 +39,6 @@ from pytest_rmqha.testing import (
     seconds,
     stopped_at_once,
 )
-
-from ..partitions.isolated_backend import give_metadata_leadership
 
 pytestmark = pytest.mark.rmq_requires("app")
 

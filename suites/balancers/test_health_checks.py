@@ -19,6 +19,7 @@ from pytest_rmqha.probes.balancers.marked_down import (
 )
 from pytest_rmqha.probes.balancers.reaction import watch_survivors
 from pytest_rmqha.probes.balancers.slow_timers import note_pending_detection
+from pytest_rmqha.probes.brokers.metadata_leader import choose_victim
 from pytest_rmqha.probes.clients.reconnects import MOVED_WITHIN, await_moved_from_frozen
 from pytest_rmqha.probes.vip.vip_members import list_untried_standbys
 from pytest_rmqha.testing import (
@@ -54,7 +55,6 @@ from pytest_rmqha.testing import (
 )
 
 from ..node_failure.leader_killed import kill_leader_node
-from ..partitions.isolated_backend import choose_victim
 
 pytestmark = pytest.mark.rmq_requires("quorum")
 

@@ -8,15 +8,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from pytest_rmqha.probes.brokers.members import DISC, RAM, list_nodes_of_type, read_node_types
 from pytest_rmqha.probes.brokers.start_alone import FailedBoot, start_stopped_nodes, start_timed, watch_failing_boot
 from pytest_rmqha.probes.waits import read_counter
 from pytest_rmqha.testing import (
-    Cluster,
     History,
     Node,
     ServiceState,
     Stage,
-    UnsupportedSetting,
     experiment,
     killed,
     seconds,
@@ -24,10 +23,6 @@ from pytest_rmqha.testing import (
     stopped_whole,
     type_changed,
 )
-
-# The node types, as RabbitMQ names them.
-DISC = "disc"
-RAM = "ram"
 
 # The queues that are declared before and after a disc node is killed.
 EARLY_QUEUE = "before.its.death"
@@ -41,21 +36,6 @@ MESSAGES = 100  # in each of these four queues
 
 NO_PEER_ERROR = "failed_to_cluster_with"
 """The boot error of a RAM node without peers (``change_extra_db_nodes`` in rabbit_mnesia.erl, v3.10.8)."""
-
-
-def read_node_types(cluster: Cluster) -> dict[str, str]:
-    """Return the type of each broker, as reported by one of them."""
-    view = cluster.any_answering().view()
-    return {str(node): str(view[node.name].get("type", "")) for node in cluster.nodes}
-
-
-def list_nodes_of_type(cluster: Cluster, kind: str) -> tuple[Node, ...]:
-    """Return the nodes of this type. Raise NoVerdict if there is none."""
-    node_types = read_node_types(cluster)
-    nodes = tuple(node for node in cluster.nodes if node_types[str(node)] == kind)
-    if not nodes:
-        raise UnsupportedSetting(f"the scenario needs a {kind} node, but the cluster has none")
-    return nodes
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.probes.waits import poll_for_last_answer
+from pytest_rmqha.probes.brokers.cookies import await_cookie_error, read_cookie_permissions, set_cookie_permissions
 from pytest_rmqha.testing import (
     Cluster,
     CommandResult,
@@ -21,7 +21,6 @@ from pytest_rmqha.testing import (
     experiment,
     seconds,
 )
-from pytest_rmqha.testing.stack import COOKIE
 
 # What a broker logs about a cookie file that others can read, and about one that it cannot read itself.
 TOO_OPEN = "accessible by owner only"
@@ -67,18 +66,14 @@ class RefusedJoins:
 
 def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
     """Make the cookie file readable by other users and kill the broker, so that it cannot restart."""
-
-    def read_owner_and_mode() -> list[str]:
-        return node.run("stat", "-c", "%u %a", COOKIE).split()
-
-    owner, _ = read_owner_and_mode()
+    owner, _ = read_cookie_permissions(node)
 
     def inject() -> None:
-        _set_cookie_permissions(node, owner, WORLD_READABLE)
+        set_cookie_permissions(node, owner, WORLD_READABLE)
         node.run("pkill", "-KILL", "-x", "beam.smp")
 
     def is_away() -> bool:
-        if read_owner_and_mode() != [owner, WORLD_READABLE]:
+        if read_cookie_permissions(node) != [owner, WORLD_READABLE]:
             return False
         return not any(node.name in peer.running_peers() for peer in cluster.others(node))
 
@@ -89,7 +84,7 @@ def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
     return Fault(
         title=f"the cookie file of {node} readable by others",
         inject=inject,
-        heal=lambda: _set_cookie_permissions(node, owner, OWNER_ONLY),
+        heal=lambda: set_cookie_permissions(node, owner, OWNER_ONLY),
         in_effect=is_away,
         is_gone=is_back,
         within=seconds(20),
@@ -115,11 +110,11 @@ def misconfigure_cookie_and_host_names(stage: Stage) -> RefusedJoins:
 
         began = clock.now()
         with stage.chaos.inject(_expose_cookie_file(stage.cluster, victim)):
-            too_open = _await_cookie_error(victim, began, TOO_OPEN)
+            too_open = await_cookie_error(victim, began, TOO_OPEN)
             began = clock.now()
             # The official entrypoint restores the owner at every start, but not the mode.
-            _set_cookie_permissions(victim, "root", "000")
-            unreadable = _await_cookie_error(victim, began, UNREADABLE)
+            set_cookie_permissions(victim, "root", "000")
+            unreadable = await_cookie_error(victim, began, UNREADABLE)
             workload.await_progress(within=seconds(15))
 
     return RefusedJoins(
@@ -140,21 +135,3 @@ def reason_of(text: str) -> str:
         if any(error in line for error in UNREACHABLE):
             return line.strip()
     return ""
-
-
-def _await_cookie_error(node: Node, since: float, why: str) -> str:
-    """Return the log line about the cookie file, or "" on a timeout. The broker is restarted 10 s after it exits."""
-
-    def find_error() -> str:
-        for line in node.read_log(since):
-            if why in line and "cookie" in line.lower():
-                return line
-        return ""
-
-    what = f"{node} to log an error about its cookie file"
-    return poll_for_last_answer(find_error, bool, default="", what=what, within=seconds(30))
-
-
-def _set_cookie_permissions(node: Node, owner: str, mode: str) -> None:
-    """Set the cookie file's owner and mode. It is restricted first, so both owners never have access at once."""
-    node.run("sh", "-ec", f"chmod 400 {COOKIE}; chown {owner} {COOKIE}; chmod {mode} {COOKIE}", user="root")

@@ -1,53 +1,35 @@
 """Membership and metadata: every node must agree on both after a fault."""
 
-import contextlib
-import re
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Mapping
 
 import pytest
 
+from pytest_rmqha.probes.brokers.cluster_name import ClusterName
+from pytest_rmqha.probes.brokers.cookies import await_refusal
 from pytest_rmqha.probes.brokers.exports import find_missing_names
-from pytest_rmqha.probes.brokers.start_alone import await_clustered, watch_excluded
-from pytest_rmqha.probes.events import find_last_injection
+from pytest_rmqha.probes.brokers.members import (
+    await_replicas_removed,
+    count_queues_on,
+    list_members,
+    list_replicas,
+    time_manual_join,
+)
+from pytest_rmqha.probes.brokers.start_alone import watch_excluded
 from pytest_rmqha.probes.ports.logins import LOGIN_NOT_TESTED
 from pytest_rmqha.probes.ports.port_gaps import require_no_gap
-from pytest_rmqha.probes.waits import await_counter, count_delivered, read_counter
 from pytest_rmqha.testing import (
     BROKER_KILL,
-    FAULT_ELSEWHERE,
-    LOAD_USER,
     REJOIN,
-    BrokerApi,
-    ClientEventKind,
-    Cluster,
-    Event,
     EventKind,
-    Fault,
-    HarnessError,
-    History,
-    InvariantNotUpheld,
-    Node,
-    Replicas,
-    Stage,
-    ToolFailed,
     Verdict,
-    Workload,
     another_cookie,
-    await_match,
-    build_checkers,
-    build_safety_checkers,
     check,
     check_time,
-    clock,
-    find_clients,
     find_event,
     format_count,
     format_groups,
     format_names,
     format_remaining,
-    grow_replicas,
-    join_by_hand,
     judge,
     left_by_reset,
     read_end_time,
@@ -56,19 +38,16 @@ from pytest_rmqha.testing import (
     running_by_itself,
     scenario,
     seconds,
-    verify,
 )
 
 from ..node_failure.leader_killed import kill_leader_node
-from ..restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
+from ..restart.whole_cluster import restart_cluster_in_reverse_order
 from .refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 
 NO_NAME = ""  # the cluster name that is recorded for the entry point if no login succeeded in time
-NUMBER = re.compile(r"\d+")  # the "2" in what rabbitmqctl eval prints
-REFUSAL = "rejected. Invalid challenge reply"  # what a broker logs about a peer with another cookie
 ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     r"the broker ended with (1|137) by itself|Crash dump is being written",
     reason="a broker does not start if its cookie file is readable by others; the service manager restarts it",
@@ -83,7 +62,7 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     on_servers=True,
     observes=[kill_leader_node],
 )
-def test_definitions_declared_while_a_node_is_down_reach_every_node(rmq_observe, rmq_diagnose, rmq_topology):
+def test_definitions_declared_while_a_node_is_down_reach_every_node(rmq_observe, rmq_topology):
     """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
     kill = rmq_observe(kill_leader_node)
 
@@ -99,7 +78,7 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(rmq_observe,
         f"missing: {format_groups(missing)}"
     )
     judge(check("definitions_reach_every_node", is_complete, reason))
-    verify(kill.history, *build_safety_checkers(rmq_diagnose))
+    rmq_observe.verify_safety(kill.history)
 
 
 @scenario(
@@ -198,55 +177,10 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage):
     rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
 
 
-def time_manual_join(stage: Stage, joiner: Node, member: Node, queues: tuple[str, ...]) -> float:
-    """Join a blank broker through ``member``. Return the seconds until it had a replica of every queue."""
-    began = clock.now()
-    join_by_hand(stage.links, joiner, through=member)
-    await_clustered(stage.cluster.nodes, within=seconds(60))
-    grow_replicas(joiner, member)
-    await_fully_replicated(stage.cluster, queues)
-    return clock.now() - began
-
-
 def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], expected: set[str]) -> Verdict:
     """Check that every node or queue lists exactly the expected nodes."""
     reason = f"{subject}: {format_groups(groups)}; expected {format_names(expected)} for each"
     return check(name, all(nodes == expected for nodes in groups.values()), reason)
-
-
-def list_members(nodes: tuple[Node, ...]) -> dict[str, frozenset[str]]:
-    return {str(node): frozenset(node.view()) for node in nodes}
-
-
-def list_replicas(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, frozenset[str]]:
-    return {queue: cluster.replicas(queue).members for queue in queues}
-
-
-def await_replicas_removed(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -> dict[str, frozenset[str]]:
-    return await_match(
-        lambda: list_replicas(cluster, queues),
-        lambda by_queue: not any(without.name in members for members in by_queue.values()),
-        what=f"the replicas on {without} to be removed after it left",
-        within=seconds(15),
-        ignore=(ToolFailed, KeyError),
-        error=InvariantNotUpheld,
-    )
-
-
-def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
-    all_nodes = frozenset(node.name for node in cluster.nodes)
-
-    def is_complete(replicas: Replicas) -> bool:
-        return replicas.members == all_nodes and replicas.in_sync >= all_nodes
-
-    await_match(
-        lambda: {queue: cluster.replicas(queue) for queue in queues},
-        lambda by_queue: all(is_complete(replicas) for replicas in by_queue.values()),
-        what="a synchronised replica of every queue on every node after the manual join",
-        within=seconds(30),
-        ignore=(ToolFailed, KeyError),
-        error=InvariantNotUpheld,
-    )
 
 
 @scenario(
@@ -288,23 +222,6 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stag
     rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
 
 
-def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None:
-    def read_refusals() -> list[str]:
-        refusals = []
-        for peer in peers:
-            refusals += [line for line in peer.read_log(since) if REFUSAL in line and outsider.name in line]
-        return refusals
-
-    await_match(
-        read_refusals,
-        bool,
-        what=f"a peer to log its refusal of {outsider.name}",
-        within=seconds(40),
-        every=0.5,
-        error=InvariantNotUpheld,
-    )
-
-
 @scenario(
     "C15",
     title="a wrong cookie, cookie file mode or host name is rejected with a reason",
@@ -314,7 +231,7 @@ def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None
     observes=[misconfigure_cookie_and_host_names],
 )
 @ALLOW_FAILED_START
-def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_budget, rmq_diagnose):
+def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe):
     """A node restarts with its Erlang cookie file world-readable, and then unreadable. Its log must name each cause.
     ``rabbitmqctl`` with a wrong ``--erlang-cookie`` must fail with ``Erlang distribution failed``."""
     attempts = rmq_observe(misconfigure_cookie_and_host_names)
@@ -332,7 +249,7 @@ def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_b
         check("a_broker_says_that_it_cannot_read_its_cookie", attempts.unreadable, attempts.unreadable or not_logged),
         check("the_command_line_says_why_it_is_refused", code != 0 and REFUSED in text, reason),
     )
-    verify(attempts.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(attempts.history, situation=BROKER_KILL)
 
 
 def to_one_line(text: str) -> str:
@@ -424,200 +341,3 @@ def check_queues_after_reset(
         check("unreplicated_queue_is_deleted", is_deleted, f"{UNREPLICATED} must be gone; {counts}"),
         check("replicated_queue_is_kept", after_reset[REPLICATED] == after_rejoin[REPLICATED] == MESSAGES, kept_reason),
     )
-
-
-def count_queues_on(node: Node) -> int:
-    """Count the queues through ``rabbitmqctl eval``, because a reset broker has no API user."""
-    output = node.evaluate("length(rabbit_amqqueue:list()).")
-    number = NUMBER.search(output)
-    if number is None:
-        raise ToolFailed(f"could not read the number of queues on {node}: {output.strip()[:100]!r}")
-    return int(number[0])
-
-
-QUEUE = "ha.load"  # exists in both vhosts
-PARKED_MESSAGES = 200
-PARKED_STREAM = "other-vhost.parked"  # the messages that wait in the second vhost
-PARKED_CONSUMER = "c.other-vhost"  # the consumer that reads them back
-DOOMED_PUBLISHER = "other-vhost.doomed"  # the publisher that is connected when that vhost is deleted
-
-
-def revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
-    """Revoke the load user's permissions in the other vhost."""
-
-    def is_allowed() -> bool:
-        return any(permission["user"] == LOAD_USER for permission in api.get(f"vhosts/{vhost}/permissions"))
-
-    return Fault(
-        title=f"permissions of {LOAD_USER} in {vhost} revoked",
-        inject=lambda: api.ask("DELETE", f"permissions/{vhost}/{LOAD_USER}", timeout=15),
-        heal=lambda: api.put_permissions(vhost, LOAD_USER),
-        in_effect=lambda: not is_allowed(),
-        is_gone=is_allowed,
-        targets=(vhost,),
-    )
-
-
-def delete_vhost(api: BrokerApi, vhost: str) -> Fault:
-    """Delete the other vhost. The heal recreates it with an empty queue."""
-
-    def exists() -> bool:
-        return vhost in {str(listed["name"]) for listed in api.get("vhosts")}
-
-    return Fault(
-        title=f"vhost {vhost} deleted",
-        inject=lambda: api.delete_vhost(vhost),
-        heal=lambda: _create_vhost(api, vhost),
-        in_effect=lambda: not exists(),
-        is_gone=exists,
-        targets=(vhost,),
-    )
-
-
-@scenario(
-    "C11",
-    title="faults in one virtual host do not affect clients of another",
-    situation="faults in another virtual host",
-    profile="nightly",
-    seconds=4,
-    faults=[revoke_permissions, delete_vhost],
-)
-def test_faults_in_one_vhost_do_not_affect_another(rmq_stage):
-    """A second vhost is filled, has its permissions revoked and is deleted, while the first carries the load.
-
-    Both have a queue of the same name, so that a misrouted message is detected.
-    """
-    home = rmq_stage.cluster.nodes[0]
-    api = home.api
-    other_vhost = f"{rmq_stage.cluster.vhost}.next"
-    workload = rmq_stage.workload(rmq_stage.replicated(QUEUE, home=home), rmq_stage.quorum("quorum.load", home=home))
-    workload.prepare()
-
-    with second_vhost(api, other_vhost), workload.running():
-        misrouted = park_messages(workload, other_vhost)
-
-        with rmq_stage.chaos.inject(revoke_permissions(api, other_vhost)), using_vhost(workload, other_vhost):
-            response = declare_passively(workload)
-
-        with using_vhost(workload, other_vhost):
-            delivered = consume_parked(workload)
-            start_doomed_publisher(workload)
-        had_publisher = delete_vhost_under_publisher(rmq_stage, workload, api, other_vhost)
-        disconnected = find_disconnected(rmq_stage.events)
-    workload.leave_out(lambda stream: stream == DOOMED_PUBLISHER)
-    history = without_stalls_of(workload.history, DOOMED_PUBLISHER)
-
-    require(had_publisher, "the other vhost had no publisher when it was deleted")
-
-    judge(check_access_refused(response), *check_parked_messages(misrouted=misrouted, delivered=delivered))
-
-    reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disconnected)}"
-    judge(check("other_vhosts_stay_connected", not disconnected, reason, timed=True))
-    rmq_stage.verify_service(history, situation=FAULT_ELSEWHERE)
-
-
-def park_messages(workload: Workload, vhost: str) -> int:
-    """Publish to ``vhost``, which has no consumer yet. Return how many of the messages were delivered nevertheless."""
-    with using_vhost(workload, vhost):
-        workload.publish_some(QUEUE, PARKED_MESSAGES, stream=PARKED_STREAM)
-    workload.await_progress(within=seconds(10))
-    return count_delivered(workload, PARKED_STREAM)
-
-
-def start_doomed_publisher(workload: Workload) -> None:
-    workload.publish(QUEUE, stream=DOOMED_PUBLISHER, rate=100, confirms=False)
-    what = f"the first publish of {DOOMED_PUBLISHER}"
-    await_counter(workload, DOOMED_PUBLISHER, "attempted", what=what, within=seconds(10))
-
-
-def delete_vhost_under_publisher(stage: Stage, workload: Workload, api: BrokerApi, vhost: str) -> bool:
-    """Delete the vhost and create it again. Return whether that disconnected an active publisher."""
-    with stage.chaos.inject(delete_vhost(api, vhost)):
-        was_disconnected = await_disconnection(stage, DOOMED_PUBLISHER)
-        workload.await_progress(within=seconds(10))
-    has_published = read_counter(workload, DOOMED_PUBLISHER, "attempted") > 0
-    return has_published and was_disconnected
-
-
-def check_access_refused(response: str) -> Verdict:
-    is_refused = "refused for user" in response.lower() or "access_refused" in response.lower()
-    return check("access_is_refused", is_refused, f"a user without permissions must be refused; response: {response}")
-
-
-def check_parked_messages(*, misrouted: int, delivered: int) -> tuple[Verdict, ...]:
-    """Check that the parked messages were delivered in their own vhost, and only there."""
-    routing_reason = f"{misrouted} of {PARKED_MESSAGES} messages reached the wrong vhost"
-    delivery_reason = f"{delivered} of its {PARKED_MESSAGES} messages were delivered"
-    return (
-        check("no_message_crosses_vhosts", misrouted == 0, routing_reason),
-        check("other_vhost_delivers", delivered == PARKED_MESSAGES, delivery_reason),
-    )
-
-
-@contextlib.contextmanager
-def second_vhost(api: BrokerApi, vhost: str) -> Iterator[None]:
-    """Create the vhost for the duration of the block."""
-    try:
-        _create_vhost(api, vhost)
-        yield
-    finally:
-        api.delete_vhost(vhost)
-
-
-def _create_vhost(api: BrokerApi, vhost: str) -> None:
-    """Create the vhost, with permissions for the load user and a queue of the same name."""
-    api.put_vhost(vhost)
-    for user in ("rmqha-admin", LOAD_USER):
-        api.put_permissions(vhost, user)
-    api.put_queue(vhost, QUEUE, {})
-
-
-@contextlib.contextmanager
-def using_vhost(workload: Workload, vhost: str) -> Iterator[None]:
-    """Direct new load client commands to ``vhost`` within the block. Running roles are not affected."""
-    workload.open(vhost=vhost)
-    try:
-        yield
-    finally:
-        workload.open()
-
-
-def declare_passively(workload: Workload) -> str:
-    """Return the broker's response to a passive declaration of the queue."""
-    try:
-        workload.declare([{"name": QUEUE, "passive": True}], within=20)
-    except HarnessError as error:
-        return str(error)
-    return "accepted"
-
-
-def consume_parked(workload: Workload) -> int:
-    workload.consume(QUEUE, role=PARKED_CONSUMER)
-    what = f"the other vhost's consumer to receive its {PARKED_MESSAGES} messages"
-    arrived = await_counter(workload, PARKED_STREAM, "delivered", PARKED_MESSAGES, what=what, within=seconds(15))
-    workload.stop(role=PARKED_CONSUMER, within=30)
-    return arrived
-
-
-def await_disconnection(stage: Stage, stream: str) -> bool:
-    deleted_at = find_last_injection(stage.events).at
-    return await_match(
-        lambda: stream in find_clients(stage.events, ClientEventKind.DISCONNECTED, since=deleted_at),
-        bool,
-        what=f"{stream} to be disconnected when its vhost is deleted",
-        within=seconds(15),
-    )
-
-
-def find_disconnected(events: Sequence[Event]) -> tuple[str, ...]:
-    """Return this vhost's clients that were disconnected since the first fault."""
-    injected_at = min(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
-    disconnected = find_clients(events, ClientEventKind.DISCONNECTED, since=injected_at)
-    return tuple(sorted(disconnected - {PARKED_STREAM, DOOMED_PUBLISHER, PARKED_CONSUMER}))
-
-
-def without_stalls_of(history: History, role: str) -> History:
-    """Remove a client's stalls. Unlike ``History.without_waits_of``, keep the record of when it was active."""
-    gaps = tuple(gap for gap in history.gaps if gap.role != role)
-    connects = tuple(connect for connect in history.connects if connect.role != role)
-    return replace(history, gaps=gaps, connects=connects)

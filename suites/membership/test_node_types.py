@@ -9,6 +9,7 @@ from collections.abc import Mapping
 import pytest
 
 from pytest_rmqha.probes.brokers.exports import NamesByKind, declare_everything, find_missing_names, read_exports
+from pytest_rmqha.probes.brokers.members import DISC, RAM, list_nodes_of_type, read_node_types
 from pytest_rmqha.testing import (
     BROKER_KILL,
     CommandResult,
@@ -17,7 +18,6 @@ from pytest_rmqha.testing import (
     UnsupportedSetting,
     Verdict,
     app_stopped,
-    build_checkers,
     check,
     experiment,
     format_count,
@@ -34,22 +34,17 @@ from pytest_rmqha.testing import (
     scenario,
     seconds,
     stopped,
-    verify,
 )
 
 from .node_types import (
-    DISC,
     EARLY_QUEUE,
     LATE_QUEUE,
     MESSAGES,
-    RAM,
     REPLICATED,
     UNREPLICATED,
     RestartAfterDiscLoss,
     change_ram_node_to_disc_and_back,
     kill_disc_node_then_restart_cluster,
-    list_nodes_of_type,
-    read_node_types,
 )
 
 pytestmark = [
@@ -83,7 +78,7 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     ],
 )
 @experiment(seconds=35, faults=[killed])
-def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, rmq_budget, rmq_diagnose, _disc_nodes):
+def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, _disc_nodes):
     """A disc node is killed, and a RAM node receives declarations. Once it is back, every node must export them."""
     cluster = rmq_stage.cluster
     victim = list_nodes_of_type(cluster, DISC)[0]
@@ -103,7 +98,7 @@ def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, rmq_b
     exports = read_exports(cluster)
 
     judge(check_declarations(victim, declared, exports, refusal))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
 
 
 def check_declarations(
@@ -194,7 +189,7 @@ def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     situation="node type changed between RAM and disc",
     observes=[change_ram_node_to_disc_and_back],
 )
-def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq_diagnose):
+def test_node_type_change_keeps_replicated_messages(rmq_observe):
     """``change_cluster_node_type`` runs twice under load. A replicated queue that the node led must lose nothing."""
     change = rmq_observe(change_ram_node_to_disc_and_back)
 
@@ -210,7 +205,7 @@ def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq
         check("node_types_are_restored", after == before, restore_reason),
         check("replicated_messages_are_kept", kept == MESSAGES, message_reason),
     )
-    verify(change.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_observe.verify_service(change.history, situation=BROKER_KILL)
 
 
 @scenario("C8", kind="demonstration", observes=[change_ram_node_to_disc_and_back])

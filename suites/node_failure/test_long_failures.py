@@ -5,6 +5,7 @@ import math
 
 import pytest
 
+from pytest_rmqha.probes.brokers.pauses import detection_budget, recovery_budget
 from pytest_rmqha.probes.brokers.rejoin import time_rejoin
 from pytest_rmqha.probes.waits import note_held
 from pytest_rmqha.testing import (
@@ -35,8 +36,6 @@ from pytest_rmqha.testing import (
     seconds,
     with_grace,
 )
-
-from ..partitions.cuts import detection_budget, recovery_budget
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 

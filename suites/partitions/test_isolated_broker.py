@@ -7,13 +7,32 @@ the *keeper* one that stays in the majority. A time of infinity means that the a
 import dataclasses
 import math
 import re
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable
 
 import pytest
 
 from pytest_rmqha.probes.balancers.detection import omit_attempts_routed_to_victim
 from pytest_rmqha.probes.balancers.reaction import await_lasting_service
+from pytest_rmqha.probes.brokers.impaired_links import (
+    ClusterStatusPolls,
+    await_confirms,
+    read_raft_term,
+    read_toxics,
+    require_one_way_cut,
+    require_slower_confirms,
+    watch_cluster_status,
+)
+from pytest_rmqha.probes.brokers.isolation import PAUSE_SYMPTOMS, IsolationWatch, check_minority_pause, verify_clients
+from pytest_rmqha.probes.brokers.pauses import (
+    await_any_pause,
+    await_pause,
+    confirm_timeout,
+    detection_budget,
+    observe_pauses,
+    predict_partial_partition,
+    recovery_budget,
+    watch_paused,
+)
 from pytest_rmqha.probes.brokers.split import SplitRepair, check_no_repair
 from pytest_rmqha.probes.events import find_injection_time
 from pytest_rmqha.probes.waits import await_counter
@@ -23,26 +42,20 @@ from pytest_rmqha.testing import (
     SILENT_PARTITION,
     STALL_SYMPTOMS,
     Budget,
-    Budgets,
-    Checker,
-    Cluster,
     Count,
     Diagnoser,
     Diagnosis,
     EventKind,
     Fault,
-    HarnessError,
     History,
     Node,
+    Oracle,
     Stage,
     Stream,
     Symptom,
     Verdict,
     Workload,
-    await_match,
     build_checkers,
-    build_connection_checker,
-    build_safety_checkers,
     check,
     check_time,
     clock,
@@ -51,7 +64,6 @@ from pytest_rmqha.testing import (
     find_last_event,
     find_stream,
     format_count,
-    format_groups,
     format_list,
     format_names,
     isolated,
@@ -68,23 +80,7 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-from .cuts import (
-    PAUSED_WITHIN,
-    Isolation,
-    await_any_pause,
-    await_clients_moved,
-    await_clients_without_pause,
-    await_pair_paused,
-    await_pause,
-    confirm_timeout,
-    detection_budget,
-    isolate_broker_silently,
-    place_clients_on,
-    predict_partial_partition,
-    recovery_budget,
-    rule_out_pause,
-    watch_paused,
-)
+from .cuts import Isolation, isolate_broker_silently
 from .exclusive_queue import isolate_exclusive_queue
 from .isolated_backend import NEWCOMERS, IsolatedBackend, isolate_backend, isolate_metadata_leader_silently
 
@@ -95,59 +91,13 @@ ENOUGH_ON_NEW_CHANNEL = 100
 ENOUGH_STATUS_ANSWERS = 6
 BASELINE_CONFIRMS = 400  # 2.7 s at the load's rate
 MAX_ELECTIONS = 1
-MIN_SLOW_CONFIRM = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each direction
-LATEST_DETECTION = 1.25  # times the tick time
 TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
-WATCH_WITHOUT_PAUSE = seconds(8)  # a health check on the metadata store drains one of a disconnected pair after 6 s
 WATCH_AFTER_FIRST_PAUSE = seconds(6)  # the other broker of the pair follows within 5 s; a third must not
 
 # Publishers on an isolated broker, whose channels were opened before or after the cut.
 OLD_CHANNEL = "known"  # to a mirrored queue
 NEW_CHANNEL = "fresh"  # to a mirrored queue
 NEW_QUORUM_CHANNEL = "fresh, quorum"
-
-READ_RAFT_TERM = (
-    'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
-    '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
-)
-"""Erlang that returns the highest Raft term among the members of a quorum queue."""
-PAUSE_SYMPTOMS = (Symptom.WRONG_PAUSE, Symptom.SLOW_PAUSE)
-
-
-def judge_minority_pause(
-    paused_after: float,
-    others_answered: bool,
-    limit: Budget,
-    diagnose: Diagnoser,
-    repair: str = "",
-    tick_time: float = 0.0,
-) -> None:
-    """Check that only the isolated broker paused, and in time. ``tick_time`` is given only for a silent cut."""
-    symptoms: list[Symptom] = [*PAUSE_SYMPTOMS]
-    if tick_time and (math.isfinite(paused_after) or LATEST_DETECTION * tick_time >= limit.seconds):
-        symptoms.append(Symptom.SILENT_PEER)
-    diagnosis = diagnose_all(diagnose, symptoms)
-    how_many = "every" if others_answered else "not every"
-    answered = f"{how_many} broker in the majority responded; all must"
-    pauses = check_time("an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis)
-    if math.isinf(paused_after):  # the wait may have ended before the limit
-        pauses = dataclasses.replace(pauses, reason=f"the isolated broker did not pause during the cut (limit {limit})")
-    judge(
-        pauses,
-        check("majority_keeps_serving", others_answered, answered, diagnose(Symptom.WRONG_PAUSE), timed=True),
-        *check_no_repair(repair, diagnose),
-    )
-
-
-def verify_clients(history: History, paused_after: float, diagnose: Diagnoser, *checkers: Checker) -> None:
-    """Apply the checkers if the broker has paused, and otherwise only the safety checks.
-
-    P2 has then failed already. Chance decides which clients reach the broker, and they wait until the run ends the cut.
-    """
-    if math.isfinite(paused_after):
-        verify(history, *checkers)
-    else:
-        verify(history, *build_safety_checkers(diagnose, is_partition=True))
 
 
 @scenario(
@@ -166,47 +116,29 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
     cluster = rmq_stage.cluster
     victim = rmq_stage.choose_broker_with_clients(cluster.nodes[-1])  # G1's idle clients need the first one
-    others = cluster.others(victim)
     workload = rmq_stage.workload_led_by(victim)
     rmq_stage.add_backlog(workload, victim, rmq_stage.quorum("quorum.backlog", home=victim))
-    repair = SplitRepair(rmq_stage)  # acts only on a stack whose brokers do not pause
+    watch = IsolationWatch(rmq_stage, workload, victim)  # it adds clients on the victim, which will have to move
 
-    with workload.running():
-        clients = place_clients_on(rmq_stage, workload, victim)
-        # Toxiproxy closes the victim's links to its peers.
-        with repair.inject(isolated(cluster, rmq_stage.links, victim), workload, sides=(victim, others[0])):
-            paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, rule_out_pause(cluster, victim))
-            has_paused = math.isfinite(paused_after)
-            if has_paused:
-                await_clients_moved(rmq_stage, workload, clients, within=seconds(15))
-            else:
-                await_clients_without_pause(rmq_stage, workload)
-            others_answered = all(node.answers() for node in others)
+    # Toxiproxy closes the victim's links to its peers, and opens them again at the end of the block.
+    with workload.running(), rmq_stage.chaos.inject(isolated(cluster, rmq_stage.links, victim)):
+        watch.await_pause()
+        watch.await_service_from_majority()
 
-    judge_minority_pause(paused_after, others_answered, rmq_stage.limit("noticed"), rmq_stage.diagnose, repair.reason)
+    # The victim must have paused in time, and no other broker.
+    judge(*check_minority_pause(watch.pause, rmq_stage.limit("noticed"), rmq_stage.diagnose))
+    # No message may be lost, and every client must have been served in time, once HAProxy knew of the pause.
     history = omit_attempts_routed_to_victim(rmq_stage, workload.history)
-    if has_paused:
-        rmq_stage.verify_service(history, every_connection=True)
-    else:  # chance decides which clients reach the broker, and they wait until the cut ends
-        rmq_stage.verify_safety(history, is_partition=True)
+    verify_clients(rmq_stage, history, watch.pause, every_connection=True)
 
 
 @scenario("P2", requires=["mnesia"], on_servers=True, observes=[isolate_broker_silently])
-def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_observe, rmq_budget, rmq_diagnose):
+def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_observe):
     """All traffic between one node and its peers is dropped with no TCP reset, so only ``net_ticktime`` reveals it."""
     isolation = rmq_observe(isolate_broker_silently)
 
-    limit = rmq_budget.of(SILENT_PARTITION, "noticed")
-    judge_minority_pause(
-        isolation.paused_after, isolation.others_answered, limit, rmq_diagnose, isolation.repair, isolation.tick_time
-    )
-    verify_clients(
-        isolation.through_the_vip,
-        isolation.paused_after,
-        rmq_diagnose,
-        *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=isolation.tick_time),
-        build_connection_checker(rmq_budget, SILENT_PARTITION, rmq_diagnose),
-    )
+    judge(*check_minority_pause(isolation.pause, rmq_observe.limit("noticed"), rmq_observe.diagnose))
+    verify_clients(rmq_observe, isolation.through_the_vip, isolation.pause, every_connection=True)
 
 
 def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Diagnoser) -> Verdict:
@@ -237,23 +169,16 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     on_servers=True,
     observes=[isolate_broker_silently],
 )
-def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
+def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_note):
     """All traffic between a replicated queue's leader and its peers is dropped with no TCP reset, until it pauses.
     A publisher stays on that node with a channel opened before the cut, and must lose no confirmed message."""
     isolation = rmq_observe(isolate_broker_silently)
 
     rmq_note(*isolation.user_traffic.notes)
-    judge(check_minority_confirms(isolation, rmq_diagnose))
-    verify_clients(
-        isolation.through_the_vip,
-        isolation.paused_after,
-        rmq_diagnose,
-        *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=isolation.tick_time),
-    )
-    if math.isfinite(isolation.paused_after):
-        isolation.user_traffic.verify_waits(
-            rmq_budget.of(SILENT_PARTITION, "publishing"), rmq_diagnose, SILENT_PARTITION
-        )
+    judge(check_minority_confirms(isolation, rmq_observe.diagnose))
+    verify_clients(rmq_observe, isolation.through_the_vip, isolation.pause)
+    if isolation.pause.has_happened:
+        isolation.user_traffic.verify_waits(rmq_observe.limit("publishing"), rmq_observe.diagnose, SILENT_PARTITION)
 
 
 def open_channel(workload: Workload, node: Node, queue: str, *, stream: str) -> None:
@@ -349,11 +274,10 @@ def run_partial_partition(stage: Stage, build_workload: Callable[[Node], Workloa
     workload = build_workload(leader)
     stage.add_backlog(workload, third, stage.quorum("quorum.backlog", home=third))
     keeps_serving, expectation = predict_partial_partition(stage, leader)
-    repair = SplitRepair(stage)
-    cut = repair.add_to(pair_cut(cluster, stage.links, second, third))
+    repair = SplitRepair.install(stage)
 
     with workload.running():
-        with stage.chaos.inject(cut):
+        with stage.chaos.inject(pair_cut(cluster, stage.links, second, third)):
             paused = observe_pauses(cluster, expects_pause=not keeps_serving)
             if keeps_serving:
                 await_lasting_service(stage, workload, since=find_injection_time(stage.events))
@@ -376,13 +300,6 @@ def run_partial_partition(stage: Stage, build_workload: Callable[[Node], Workloa
         stage.verify_service(workload.history, symptoms=STALL_SYMPTOMS[ISOLATED_BROKER])
     else:
         stage.verify_safety(workload.history, is_partition=True)
-
-
-def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
-    """Return the brokers that pause. An expected pause is awaited; its absence takes a fixed time to observe."""
-    if expects_pause:
-        return await_pair_paused(cluster)
-    return watch_paused(cluster, WATCH_WITHOUT_PAUSE)
 
 
 @scenario(
@@ -464,25 +381,6 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(r
     rmq_stage.verify_service(history, situation=BROKER_KILL, symptoms=[Symptom.WRONGLY_DOWN])
 
 
-@dataclasses.dataclass
-class ClusterStatusPolls:
-    """The result of asking every broker repeatedly for its view of the cluster."""
-
-    asked: int = 0
-    answered: int = 0
-    missing_peers: list[str] = dataclasses.field(default_factory=list)  # "rmq1: rabbit@rmq2 not running"
-
-
-def require_slower_confirms(history: History, *, fast_until: float, slow_from: float, slow_until: float) -> None:
-    """Require that the clients felt the latency: confirms were fast before it, and slow while it lasted."""
-    load_started_at, _ = history.window
-    settled_at = slow_from + 1  # skip the confirms that were already under way
-    normal_latency = measure_median_confirm(history, load_started_at, fast_until)
-    slow_latency = measure_median_confirm(history, settled_at, slow_until)
-    require(0 < normal_latency < MIN_SLOW_CONFIRM, f"the median confirm took {normal_latency:.3f} s before the latency")
-    require(slow_latency > MIN_SLOW_CONFIRM, f"the median confirm took {slow_latency:.3f} s with the latency")
-
-
 def check_no_missing_peer(status: ClusterStatusPolls, diagnosis: Diagnosis | None) -> Verdict:
     has_enough_answers = status.answered >= ENOUGH_STATUS_ANSWERS
     require(has_enough_answers, f"only {status.answered} of {status.asked} status queries were answered")
@@ -503,82 +401,6 @@ def check_few_elections(elections: int, duration: float, diagnosis: Diagnosis | 
     reason = f"{format_count(elections, 'Raft election')} in {duration:.0f} s (limit {MAX_ELECTIONS})"
     count = Count(elections, "elections", limit=MAX_ELECTIONS)
     return check("no_election_storm", elections <= MAX_ELECTIONS, reason, diagnosis, count, timed=True)
-
-
-def await_confirms(workload: Workload, count: int) -> None:
-    """Wait for ``count`` more confirms on every queue, as a baseline for the latency."""
-    wanted = {stream: confirmed + count for stream, (confirmed, _) in workload.progress().items()}
-
-    def has_enough(progress: Mapping[str, tuple[int, int]]) -> bool:
-        confirms = {stream: confirmed for stream, (confirmed, _) in progress.items()}
-        return all(confirms[stream] >= least for stream, least in wanted.items())
-
-    await_match(workload.progress, has_enough, what=f"{count} more confirms on every queue", within=seconds(20))
-
-
-def watch_cluster_status(stage: Stage, duration: float) -> ClusterStatusPolls:
-    """Poll each broker's view of the cluster for ``duration`` seconds."""
-    status = ClusterStatusPolls()
-    until = clock.now() + duration
-    what = "the latency to outlast the tick time"
-
-    def poll() -> float:
-        """Ask each broker once, and return the time."""
-        for node in stage.cluster.nodes:
-            status.asked += 1
-            try:
-                view = node.api.get("nodes", timeout=8)
-            except HarnessError:
-                continue
-            status.answered += 1
-            status.missing_peers.extend(describe_missing_peers(node, view))
-        return clock.now()
-
-    with stage.timeline.waiting(what):
-        await_match(poll, lambda at: at >= until, what=what, within=seconds(duration + 30), every=0.5)
-    return status
-
-
-def describe_missing_peers(node: Node, view: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Describe the members that are down or partitioned, according to the node's ``/api/nodes``."""
-    problems = []
-    for member in view:
-        if not member.get("running"):
-            problems.append(f"{node}: {member['name']} not running")
-    for member in view:
-        if member.get("partitions"):
-            peers = ", ".join(member["partitions"])
-            problems.append(f"{node}: {member['name']} partitioned from {peers}")
-    return problems
-
-
-def read_raft_term(cluster: Cluster, node: Node, queue: str) -> int:
-    """Return the highest Raft term among the queue's members. Each election increases it."""
-    expression = READ_RAFT_TERM.format(vhost=cluster.vhost, queue=queue)
-    return await_match(
-        lambda: int(node.evaluate(expression)),
-        lambda term: term > 0,
-        what=f"a Raft term of {queue} on {node}",
-        within=seconds(15),
-        every=0.5,
-        ignore=(HarnessError, ValueError),
-    )
-
-
-def measure_median_confirm(history: History, start: float, end: float) -> float:
-    """Return the median confirm latency over the full seconds between ``start`` and ``end``, or 0."""
-    buckets: list[tuple[float, int]] = []  # a latency in microseconds, and the number of confirms that had it
-    for second, histogram in history.latencies.get("publish", ()):
-        if start <= second and second + 1 <= end:
-            buckets.extend(histogram)
-
-    total = sum(count for _, count in buckets)
-    counted = 0
-    for microseconds, count in sorted(buckets):
-        counted += count
-        if counted >= total / 2:
-            return microseconds / 1e6
-    return 0.0
 
 
 @scenario("P14", profile="nightly", seconds=25, faults=[one_way_cut], symptoms=[Symptom.PARTITION], ticks=1.25)
@@ -603,37 +425,15 @@ def test_cluster_recovers_from_one_way_partition(rmq_stage):
     diagnosis = rmq_stage.diagnose(Symptom.PARTITION)
     reason = f"paused brokers: {format_names(paused)}; {third} was not cut off and must not pause"
     if rmq_stage.series.has_partition_strategies:
-        limit = rmq_stage.budget.of(SILENT_PARTITION, "noticed")
+        limit = rmq_stage.limit("noticed")
         judge(
             check_time("a_one_way_cut_is_noticed", noticed_after, limit, "brokers", "detect a cut", diagnosis=diagnosis)
         )
     judge(
         check("third_broker_does_not_pause", paused <= {str(sender), str(receiver)}, reason, diagnosis, timed=True),
-        check_recovery(rmq_stage, workload.history, rmq_stage.budget.of(SILENT_PARTITION, "recovery"), diagnosis),
+        check_recovery(rmq_stage, workload.history, rmq_stage.limit("recovery"), diagnosis),
     )
     rmq_stage.verify_safety(workload.history, is_partition=True)
-
-
-def read_toxics(stage: Stage, sender: Node, receiver: Node) -> dict[str, tuple[str, ...]]:
-    """Return the Toxiproxy toxics that are active on each link between two brokers."""
-    toxics_by_link = {}
-    for link in stage.links.between(sender, receiver):
-        toxics: list[str] = []
-        for proxy in link.proxies:
-            toxics.extend(link.server.toxics(proxy))
-        toxics_by_link[str(link)] = tuple(toxics)
-    return toxics_by_link
-
-
-def require_one_way_cut(toxics: Mapping[str, tuple[str, ...]]) -> None:
-    """Require that traffic was dropped in one direction only.
-
-    Either broker may have dialled the other, so there are two links. The same direction is upstream on one of them
-    and downstream on the other.
-    """
-    for link, drops in toxics.items():
-        require(len(set(drops)) == 1, f"{link} must drop one direction; it drops: {format_names(drops)}")
-    require(len(set(toxics.values())) == 2, f"the links must drop opposite streams: {format_groups(toxics)}")
 
 
 def describe_new_clients(isolation: IsolatedBackend) -> str:
@@ -653,8 +453,9 @@ def describe_new_clients(isolation: IsolatedBackend) -> str:
     return f"{outcome} while {victim} was isolated; it {state}"
 
 
-def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose: Diagnoser) -> None:
+def judge_isolated_broker(oracle: Oracle, isolation: IsolatedBackend) -> None:
     """Require that the balancers keep new clients away from the isolated broker, and from no other."""
+    diagnose = oracle.diagnose
     diagnosis = diagnose(Symptom.ISOLATED_BROKER)
     require(isolation.held, f"no client was connected to {isolation.victim} when it was cut off")
 
@@ -666,18 +467,18 @@ def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose:
     )
     if isolation.drained_after is None:  # a check that passes is not too slow; one that writes has a rule of its own
         diagnose = rule_out(diagnose, Symptom.DEAD_BROKER)
-    verify(isolation.through_the_vip, *build_checkers(budget, ISOLATED_BROKER, diagnose))
-    isolation.user_traffic.verify_waits(budget.of(ISOLATED_BROKER, "publishing"), diagnose, ISOLATED_BROKER)
+    verify(isolation.through_the_vip, *build_checkers(oracle.budget, ISOLATED_BROKER, diagnose))
+    isolation.user_traffic.verify_waits(oracle.budget.of(ISOLATED_BROKER, "publishing"), diagnose, ISOLATED_BROKER)
 
 
 @scenario("P3", requires=["khepri"], on_servers=True, observes=[isolate_metadata_leader_silently])
-def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_diagnose, rmq_note):
+def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_note):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset, and then restored.
     A publisher stays on that node and sends to a quorum queue that it led. No confirmed message may be lost."""
     isolation = rmq_observe(isolate_metadata_leader_silently)
 
     rmq_note(*isolation.user_traffic.notes)
-    judge(check_minority_confirms(isolation, rmq_diagnose))
+    judge(check_minority_confirms(isolation, rmq_observe.diagnose))
 
 
 @scenario(
@@ -689,12 +490,12 @@ def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_dia
     on_servers=True,
     observes=[isolate_metadata_leader_silently],
 )
-def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(rmq_observe, rmq_budget, rmq_diagnose):
+def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(rmq_observe):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     isolation = rmq_observe(isolate_metadata_leader_silently)
 
-    judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
+    judge_isolated_broker(rmq_observe, isolation)
 
 
 @scenario(
@@ -705,7 +506,7 @@ def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(rmq_sta
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     isolation = isolate_backend(rmq_stage, "follower", silently=False)
 
-    judge_isolated_broker(isolation, rmq_stage.budget, rmq_stage.diagnose)
+    judge_isolated_broker(rmq_stage, isolation)
 
 
 @scenario(
@@ -722,7 +523,7 @@ def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(rmq_sta
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     isolation = isolate_backend(rmq_stage, "leader", silently=False)
 
-    judge_isolated_broker(isolation, rmq_stage.budget, rmq_stage.diagnose)
+    judge_isolated_broker(rmq_stage, isolation)
 
 
 @scenario(
@@ -739,7 +540,7 @@ def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(rmq_st
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     isolation = isolate_backend(rmq_stage, "follower", silently=True)
 
-    judge_isolated_broker(isolation, rmq_stage.budget, rmq_stage.diagnose)
+    judge_isolated_broker(rmq_stage, isolation)
 
 
 def drop_peer_connections(stage: Stage, victim: Node) -> Fault:

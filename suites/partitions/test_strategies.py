@@ -6,15 +6,13 @@ import dataclasses
 
 import pytest
 
+from pytest_rmqha.probes.brokers.split import await_leader_on_side, await_partition_reported
 from pytest_rmqha.probes.waits import await_counter
 from pytest_rmqha.testing import (
-    Cluster,
     Fault,
     Node,
     Stage,
     Stream,
-    ToolFailed,
-    await_match,
     check,
     find_stream,
     format_groups,
@@ -68,34 +66,6 @@ def confirm_on_both_sides(stage: Stage, cut: Fault, *, loser: Node, winner: Node
         confirmed_after != confirmed_before, f"the losing side confirmed nothing while {new_leader} also led the queue"
     )
     return find_stream(workload.history, "pinned")
-
-
-def await_leader_on_side(loser: Node, queue: str, side: Node, cluster: Cluster) -> str:
-    """Wait until ``side`` reports a leader other than ``loser``, and return it."""
-    return await_match(
-        lambda: str(side.api.queue(cluster.vhost, queue)["node"]),
-        lambda name: name != loser.name,
-        what=f"a leader of {queue} other than {loser} in the view of {side}",
-        within=seconds(15),
-        ignore=(ToolFailed, KeyError),
-    )
-
-
-def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
-    """Wait for every broker to report a partition. Return the peers from which each one is partitioned."""
-
-    def read_partitions(node: Node) -> frozenset[str]:
-        own_state = node.view().get(node.name, {})
-        return frozenset(str(peer) for peer in own_state.get("partitions") or ())
-
-    return poll_until(
-        lambda: {str(node): read_partitions(node) for node in cluster.nodes},
-        lambda split: all(split.values()),
-        what="every broker to report the partition",
-        within=seconds(30),
-        every=0.5,
-        ignore=(ToolFailed,),
-    )
 
 
 @scenario(

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from pytest_rmqha.probes.events import seconds_since_heal
-from pytest_rmqha.probes.waits import poll_for_last_answer
+from pytest_rmqha.probes.queues.parked_messages import PERSISTENT, TRANSIENT
+from pytest_rmqha.probes.queues.queue_states import RUNNING, await_queue_states
 from pytest_rmqha.testing import (
-    BrokerApi,
     Cluster,
     Diagnosis,
     Fault,
@@ -21,18 +21,14 @@ from pytest_rmqha.testing import (
     Series,
     Stage,
     Symptom,
-    ToolFailed,
     Verdict,
     Workload,
     check,
     experiment,
     format_names,
     require,
-    seconds,
     stopped_at_once,
 )
-
-from .whole_cluster import PERSISTENT, TRANSIENT
 
 DURABLE = "durable"
 NON_DURABLE = "nondurable"
@@ -48,10 +44,6 @@ SURVIVING_MESSAGES = {
     "persistent.quorum": PERSISTENT,
     "transient.quorum": TRANSIENT,  # a quorum queue writes every message to disk
 }
-
-# The states of a queue. The management API reports none for a quorum queue without a leader (docs/known-behaviour.md).
-RUNNING = "running"
-NO_STATE = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -194,37 +186,3 @@ def objects_of(node: Node, vhost: str) -> Objects:
         if binding["source"]:  # the default exchange has no name, and is bound to every queue
             names.append(f"{binding['source']}→{binding['destination']}")
     return frozenset(name for name in names if name.startswith((DURABLE, NON_DURABLE)))
-
-
-def await_queue_states(cluster: Cluster) -> dict[str, str]:
-    """Return the state of each queue once all are running, or after 30 s. The result is empty if no broker answered."""
-    return poll_for_last_answer(
-        lambda: _read_queue_states(cluster),
-        lambda states: set(states.values()) == {RUNNING},
-        default={},
-        what="every queue to be running",
-        within=seconds(30),
-        ignore=(ToolFailed, KeyError),
-    )
-
-
-def _read_queue_states(cluster: Cluster) -> dict[str, str]:
-    """Return the state of each queue. The API may lag, so a queue without a state is asked directly."""
-    api = cluster.any_answering().api
-    states = {}
-    for queue in api.queues(cluster.vhost):
-        name = str(queue["name"])
-        if queue.get("state"):
-            states[name] = str(queue["state"])
-        else:
-            states[name] = _probe_state(api, cluster.vhost, name)
-    return states
-
-
-def _probe_state(api: BrokerApi, vhost: str, queue: str) -> str:
-    """Return ``RUNNING`` if the queue answers a client, and ``NO_STATE`` otherwise."""
-    try:
-        api.counts(vhost, queue)
-    except (ToolFailed, KeyError):
-        return NO_STATE
-    return RUNNING

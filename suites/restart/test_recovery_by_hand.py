@@ -1,11 +1,12 @@
 """Manual recovery: what an operator can do if the cluster does not restart, and at what cost."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import NamedTuple
 
 import pytest
 
+from pytest_rmqha.probes.brokers.boot_stages import BootStage, Ports, await_boot_stage, is_reachable
+from pytest_rmqha.probes.brokers.cold_start import check_healthy, measure_recovery, stop_brokers_in_turn
 from pytest_rmqha.probes.brokers.start_alone import (
     SoloStart,
     client_ports,
@@ -19,18 +20,15 @@ from pytest_rmqha.probes.brokers.start_alone import (
     watch_waiting,
 )
 from pytest_rmqha.probes.events import seconds_since_heal
+from pytest_rmqha.probes.queues.parked_messages import add_parked_messages, check_messages_kept
 from pytest_rmqha.probes.waits import note_held, read_counter
 from pytest_rmqha.testing import (
-    BROKER_KILL,
-    COLD_START,
     REJOIN,
     Cluster,
     Fault,
     Node,
     ServiceState,
     Symptom,
-    ToolFailed,
-    await_match,
     build_safety_checkers,
     check,
     check_time,
@@ -51,7 +49,6 @@ from pytest_rmqha.testing import (
 )
 
 from .lost_disk import MESSAGES, MIRRORED, PLAIN, lose_disk_of_last_stopped_node
-from .whole_cluster import RestartLoad, check_healthy, check_messages_kept, plan_reverse_start, stop_brokers_in_turn
 
 pytestmark = [
     pytest.mark.rmq_requires("majority", "quorum", "all_disc"),
@@ -63,9 +60,6 @@ TRIES = 2  # the retry limit that compose/variants/short-wait configures
 # The queues that are declared before and after the first broker stops.
 EARLY = "before.the.stop"
 LATE = "after.the.stop"
-Ports = frozenset[int]
-BootStage = Callable[[Node, float], bool]
-"""Returns whether a broker that was started at the given time has reached a stage of its boot."""
 MAX_ATTEMPTS = 3
 """A boot is repeated if polling missed the stage. The last stage lasts only 0.7 s."""
 
@@ -88,19 +82,19 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
     """All nodes get SIGTERM in turn. Only the last has the latest state, so the first, started alone, waits for it.
     Its boot must fail after 2 tries of 5 s (by default, ten of 30 s). No persistent message may be lost."""
     first, second, third = rmq_stage.cluster.nodes
-    start_others = plan_reverse_start(rmq_stage, (second, third))
-    load = RestartLoad(rmq_stage)
+    workload = rmq_stage.workload_led_by(first)
+    parked = add_parked_messages(rmq_stage, workload)
     title = "cluster stopped in the order 1, 2, 3; node 1 started alone until its boot fails, then 3 and 2"
 
-    with load.running(), stop_brokers_in_turn(rmq_stage, title):
+    with workload.running(), stop_brokers_in_turn(rmq_stage, (first, second, third), title) as stopped_cluster:
         boot = watch_failing_boot(first, start_timed(first))
-        start_others()
+        stopped_cluster.start_in_reverse((second, third))
         start_stopped_nodes((first,), third)
 
     gave_up = boot.tries >= TRIES and boot.logged_failure and not boot.served
     judge(check("boot_fails_without_peers", gave_up, f"a broker that starts alone must give up and log why: {boot}"))
-    judge(check_messages_kept(load.restart, name="failed_boot_loses_no_messages"))
-    verify(load.restart.history, *build_safety_checkers())
+    judge(check_messages_kept(parked, name="failed_boot_loses_no_messages"))
+    verify(workload.history, *build_safety_checkers())
 
 
 @scenario(
@@ -116,10 +110,11 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
 def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage):
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
     first, second, third = rmq_stage.cluster.nodes
-    load = RestartLoad(rmq_stage)
+    workload = rmq_stage.workload_led_by(first)
+    parked = add_parked_messages(rmq_stage, workload)
     title = "cluster stopped in the order 1, 2, 3 and started one node at a time in the same order"
 
-    with load.running(), stop_brokers_in_turn(rmq_stage, title):
+    with workload.running(), stop_brokers_in_turn(rmq_stage, (first, second, third), title):
         first_wait = watch_waiting(first, start_timed(first), rmq_stage.series)
         second_wait = watch_waiting(second, start_timed(second), rmq_stage.series)
         ports_of_first = client_ports(listening_ports(first), first)
@@ -133,11 +128,11 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage):
     diagnosis = rmq_stage.diagnose(Symptom.CLUSTER_FORMATION)
     # A slow machine can explain a wait that was not observed, but not a broker that served clients or gave up.
     judge(check("each_waits_for_the_last_one", waited, reason, diagnosis, timed=not has_stopped_waiting))
-    judge(check_healthy(load.restart.healthy_after, rmq_stage.budget, rmq_stage.diagnose))
-    judge(check_messages_kept(load.restart, rmq_stage.diagnose))
+    judge(check_healthy(rmq_stage, measure_recovery(rmq_stage.events)))
+    judge(check_messages_kept(parked, rmq_stage.diagnose))
 
-    stall = extend_by_watch_time(rmq_stage.budget.of(COLD_START, "publishing"), first_wait, second_wait)
-    rmq_stage.verify_service(load.restart.history, stall=stall)
+    stall = extend_by_watch_time(rmq_stage.limit("publishing"), first_wait, second_wait)
+    rmq_stage.verify_service(workload.history, stall=stall)
 
 
 @scenario(
@@ -243,7 +238,7 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
 
     recovery = rmq_stage.budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", healthy_after, recovery, str(victim), "rejoin the cluster"))
-    rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
+    rmq_stage.verify_service(workload.history)
 
 
 def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
@@ -252,45 +247,11 @@ def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
     for _ in range(MAX_ATTEMPTS):
         started = clock.now()
         node.start()
-        open_ports = _await_boot(node, started, has_reached)
+        open_ports = await_boot_stage(node, started, has_reached)
         node.kill()
         if not open_ports:
             break
     return open_ports
-
-
-class BootProgress(NamedTuple):
-    """How far a broker's boot has come, relative to the awaited stage."""
-
-    is_at_stage: bool
-    open_client_ports: Ports
-
-    def is_at_or_past_stage(self) -> bool:
-        return self.is_at_stage or bool(self.open_client_ports)  # client ports open last
-
-
-def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
-    """Wait for a boot stage. Return the open client ports, which are empty unless the stage was missed."""
-
-    def read_progress() -> BootProgress:
-        ports = listening_ports(node)
-        is_at_stage = node.distribution_port in ports and has_reached(node, since)
-        return BootProgress(is_at_stage, client_ports(ports, node))
-
-    progress = await_match(
-        read_progress,
-        BootProgress.is_at_or_past_stage,
-        what=f"{node} to reach the middle of its boot",
-        within=seconds(30),
-        every=0.05,
-        ignore=(ToolFailed,),
-    )
-    return progress.open_client_ports
-
-
-def is_reachable(_node: Node, _since: float) -> bool:
-    """Stand for the earliest boot stage. It needs only an open distribution port, which ``_await_boot`` checks."""
-    return True
 
 
 @scenario(

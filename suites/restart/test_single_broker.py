@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from pytest_rmqha.probes.events import require_graceful_stops
+from pytest_rmqha.probes.queues.parked_messages import PERSISTENT, TRANSIENT
 from pytest_rmqha.testing import (
     COLD_START,
     Cluster,
@@ -24,7 +25,6 @@ from pytest_rmqha.testing import (
 )
 
 from .durability import KEPT, Durability, Objects, kept_by, restart_with_both_kinds
-from .whole_cluster import PERSISTENT, TRANSIENT
 
 pytestmark = pytest.mark.rmq_requires("single", "quorum")
 

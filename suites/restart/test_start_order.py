@@ -2,37 +2,32 @@
 
 import pytest
 
-from pytest_rmqha.probes.brokers.start_alone import extend_by_watch_time, start_timed
+from pytest_rmqha.probes.brokers.cold_start import (
+    check_healthy,
+    check_solo_start,
+    check_waited,
+    describe_wrong_order,
+    measure_recovery,
+    stop_brokers_in_turn,
+)
+from pytest_rmqha.probes.brokers.start_alone import extend_by_watch_time
+from pytest_rmqha.probes.queues.late_messages import LateMessages
+from pytest_rmqha.probes.queues.parked_messages import PERSISTENT, TRANSIENT, add_parked_messages, check_messages_kept
+from pytest_rmqha.probes.queues.user_backlog import add_user_backlog
 from pytest_rmqha.testing import (
     COLD_START,
     Symptom,
-    build_checkers,
     check,
     format_groups,
     format_names,
     judge,
     require,
     scenario,
-    start_in_order,
     stopped_whole,
-    verify,
 )
 
 from .durability import kept_by, restart_all_nodes_at_once
-from .whole_cluster import (
-    PERSISTENT,
-    TRANSIENT,
-    check_healthy,
-    check_messages_kept,
-    check_solo_start,
-    kill_all_nodes,
-    kill_all_nodes_and_start_one,
-    restart_cluster_in_reverse_order,
-    split_last_stopped,
-    stop_brokers_in_turn,
-    watch_last_stopped,
-)
-from .wrong_order import WrongOrderLoad, check_waited, describe_wrong_order, start_without_peers
+from .whole_cluster import kill_all_nodes, kill_all_nodes_and_start_one, restart_cluster_in_reverse_order
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 
@@ -46,16 +41,16 @@ pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
     several_members=True,
     observes=[restart_cluster_in_reverse_order],
 )
-def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_observe, rmq_budget, rmq_diagnose):
+def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_observe):
     """All nodes get SIGTERM in turn under load, and start in reverse order. On Mnesia, the last must boot alone.
     A replicated and an unreplicated durable queue must each keep their 100 persistent messages."""
     cold_start = rmq_observe(restart_cluster_in_reverse_order)
 
     if cold_start.alone is not None:
-        judge(check_solo_start(cold_start.alone, rmq_diagnose))
-    judge(check_healthy(cold_start.restart.healthy_after, rmq_budget, rmq_diagnose))
-    judge(check_messages_kept(cold_start.restart, rmq_diagnose))
-    verify(cold_start.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
+        judge(check_solo_start(cold_start.alone, rmq_observe.diagnose))
+    judge(check_healthy(rmq_observe, cold_start.restart.healthy_after))
+    judge(check_messages_kept(cold_start.restart.parked, rmq_observe.diagnose))
+    rmq_observe.verify_service(cold_start.restart.history)
 
 
 @scenario(
@@ -73,26 +68,31 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start.
     The messages that the others confirmed after it had stopped must survive."""
     first, *others = rmq_stage.cluster.nodes
-    last, rest = split_last_stopped(rmq_stage.cluster, others)  # of three brokers: the third, and the second
-    load = WrongOrderLoad(rmq_stage)
+    workload = rmq_stage.workload_led_by(first)
+    parked = add_parked_messages(rmq_stage, workload)  # these have no consumer, and are counted after the restart
+    backlog = rmq_stage.add_backlog(workload, first, keeper=others[-1])
+    user_backlog = add_user_backlog(rmq_stage, workload, first, "a restart in the wrong order")
+    late = LateMessages(backlog, user_backlog)  # the others confirm these once the first broker has stopped
     title = describe_wrong_order(rmq_stage.cluster)
 
-    # Docker stops each broker with SIGTERM, and the block starts them again: the stale one first.
-    with load.running(), stop_brokers_in_turn(rmq_stage, title, after_first=load.confirm_late_messages):
-        wait = start_without_peers(rmq_stage, first)
-        solo_start = watch_last_stopped(last[0], start_timed(*last), rmq_stage.series)
-        start_in_order(rest)
+    # Docker stops brokers 1, 2 and 3 with SIGTERM. They are started in the wrong order: 1, then 3 and 2.
+    with (
+        workload.running(),
+        stop_brokers_in_turn(rmq_stage, [first, *others], title, after_first=late.await_confirms) as stopped,
+    ):
+        wait = stopped.start_alone(first)
+        solo_start = stopped.start_in_reverse(others)
 
-    rmq_note(*load.user_backlog.traffic.notes)
+    rmq_note(*user_backlog.traffic.notes)
     judge(check_waited(wait, rmq_stage.diagnose))
-    if solo_start is not None:
+    if solo_start is not None:  # under Khepri, no broker can start alone
         judge(check_solo_start(solo_start, rmq_stage.diagnose))
-    judge(check_healthy(load.restart.healthy_after, rmq_stage.budget, rmq_stage.diagnose))
-    judge(check_messages_kept(load.restart, rmq_stage.diagnose))
-    stall = extend_by_watch_time(rmq_stage.limit("publishing"), wait, solo_start)
-    rmq_stage.verify_service(load.restart.history, stall=stall)
-    load.user_backlog.traffic.verify_waits(stall, rmq_stage.diagnose, COLD_START)
-    require(load.has_late_messages, "no message was confirmed after the first broker had stopped")
+    judge(check_healthy(rmq_stage, measure_recovery(rmq_stage.events)))
+    judge(check_messages_kept(parked, rmq_stage.diagnose))
+    stall = extend_by_watch_time(rmq_stage.limit("publishing"), wait, solo_start)  # the test kept the brokers down
+    rmq_stage.verify_service(workload.history, stall=stall)
+    user_backlog.traffic.verify_waits(stall, rmq_stage.diagnose, COLD_START)
+    require(late.are_confirmed, "no message was confirmed after the first broker had stopped")
 
 
 @scenario(
@@ -104,13 +104,13 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     several_members=True,
     observes=[kill_all_nodes],
 )
-def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rmq_observe, rmq_budget, rmq_diagnose):
+def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rmq_observe):
     """Every broker is killed under load and started again. Only quorum queues may keep transient messages."""
     restart = rmq_observe(kill_all_nodes)
 
-    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
-    judge(check_messages_kept(restart, rmq_diagnose))
-    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
+    judge(check_healthy(rmq_observe, restart.healthy_after))
+    judge(check_messages_kept(restart.parked, rmq_observe.diagnose))
+    rmq_observe.verify_service(restart.history)
 
 
 @scenario(
@@ -120,23 +120,22 @@ def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rm
     profile="nightly",
     observes=[restart_all_nodes_at_once],
 )
-def test_every_queue_runs_after_simultaneous_cluster_restart(rmq_observe, rmq_budget, rmq_diagnose):
+def test_every_queue_runs_after_simultaneous_cluster_restart(rmq_observe):
     """All nodes get SIGTERM under load. An unreplicated durable queue must also keep its 100 persistent messages."""
     restart = rmq_observe(restart_all_nodes_at_once)
 
     confirmed = restart.confirmed["persistent.durable"]
     delivered = restart.delivered["persistent.durable"]
     require(confirmed == PERSISTENT, f"{confirmed} of {PERSISTENT} messages were confirmed before the stop")
-    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_healthy(rmq_observe, restart.healthy_after))
 
     survived = f"{delivered} of {PERSISTENT} persistent messages survived the restart; all are required"
+    diagnosis = rmq_observe.diagnose(Symptom.CLUSTER_FORMATION)
     judge(
-        restart.check_queues_run("every_durable_queue_runs", rmq_diagnose(Symptom.CLUSTER_FORMATION)),
-        check(
-            "persistent_messages_are_left", delivered == PERSISTENT, survived, rmq_diagnose(Symptom.CLUSTER_FORMATION)
-        ),
+        restart.check_queues_run("every_durable_queue_runs", diagnosis),
+        check("persistent_messages_are_left", delivered == PERSISTENT, survived, diagnosis),
     )
-    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
+    rmq_observe.verify_service(restart.history)
 
 
 @scenario(
@@ -183,10 +182,10 @@ def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(rmq_obse
     profile="nightly",
     observes=[kill_all_nodes_and_start_one],
 )
-def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(rmq_observe, rmq_budget, rmq_diagnose):
+def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(rmq_observe):
     """One node gets SIGKILL under load, then all the others. It is started alone, and they follow while it waits."""
     restart = rmq_observe(kill_all_nodes_and_start_one)
 
-    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
-    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), restart.peer_wait)
-    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
+    judge(check_healthy(rmq_observe, restart.healthy_after))
+    stall = extend_by_watch_time(rmq_observe.limit("publishing"), restart.peer_wait)
+    rmq_observe.verify_service(restart.history, stall=stall)

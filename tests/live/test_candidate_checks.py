@@ -148,7 +148,7 @@ def measure_costs(stage: Stage, watched: Watched, names: list[str]) -> dict[str,
 
 
 def test_recommended_check_drains_only_the_isolated_broker(rmq_stage: Stage, watched: Watched) -> None:
-    from suites.partitions.isolated_backend import metadata_leader
+    from pytest_rmqha.probes.brokers.metadata_leader import metadata_leader
 
     stage = rmq_stage
     names = sorted({server.split("/")[0] for server in watched.states()})

@@ -9,14 +9,14 @@ show it whole between two rounds.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import partial
 
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.base.waiting import EarlyEnd, matches_in_time, seconds
-from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp
+from pytest_rmqha.base.waiting import EarlyEnd, await_match, matches_in_time, poll_until, seconds
+from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined
 from pytest_rmqha.model.findings.notes import format_list
@@ -66,35 +66,21 @@ class SplitRepair:
     """Restarts the minority of a copy that stays split after a cut."""
 
     stage: Stage
+    may_split: bool
+    """Whether the stack is a copy with a broker that will not pause."""
     reason: str = ""
     """Why the cluster stayed split, and what the run did. It is empty if no repair was needed."""
 
-    @cached_property
-    def may_split(self) -> bool:
-        """Whether the stack is a copy with a broker that will not pause."""
-        if not self.stage.is_disposable or not self.stage.series.has_partition_strategies:
-            return False
-        return any(_never_pauses(node, self.stage.cluster) for node in self.stage.cluster.nodes)
+    @classmethod
+    def install(cls, stage: Stage) -> SplitRepair:
+        """Make the repair a part of the heal of the stage's cuts, if its brokers will not pause."""
+        repair = cls(stage, _may_split(stage))
+        if repair.may_split:
+            stage.chaos.amend = repair._add_to
+        return repair
 
-    @contextmanager
-    def inject(self, cut: Fault, workload: Workload, sides: Sequence[Node]) -> Iterator[None]:
-        """Keep the cut in effect during the block. If the cluster splits, show what that loses, and then repair it."""
-        if not self.may_split or not self.stage.series.has_mirrors:
-            with self.stage.chaos.inject(self.add_to(cut)):
-                yield
-            return
-
-        # A sound stack gets no such queue, because each mirrored queue exposes it to the races of a pause.
-        queue = self.stage.mirrored("ha.unread", home=sides[0])
-        with self.stage.chaos.inject(self.add_to(cut)):
-            yield
-            publish_on_each_side(workload, queue, sides)
-        workload.consume(queue, timed=False)
-
-    def add_to(self, cut: Fault) -> Fault:
+    def _add_to(self, cut: Fault) -> Fault:
         """Return the cut with the repair as a part of its heal."""
-        if not self.may_split:
-            return cut
 
         def heal() -> None:
             cut.heal()
@@ -148,6 +134,12 @@ class SplitRepair:
             self.stage.cancel_rebuild()
 
 
+def _may_split(stage: Stage) -> bool:
+    if not stage.is_disposable or not stage.series.has_partition_strategies:
+        return False
+    return any(_never_pauses(node, stage.cluster) for node in stage.cluster.nodes)
+
+
 def _never_pauses(node: Node, cluster: Cluster) -> bool:
     strategy = read_partition_strategy(node.evaluate)
     if strategy != "pause_if_all_down":
@@ -183,3 +175,31 @@ def check_no_repair(reason: str, diagnose: Diagnoser) -> list[Verdict]:
         return []
     text = f"the stack did not recover after the links were restored: {reason}"
     return [check(RECOVERS, False, text, diagnose(Symptom.HEALED), timed=True, severity=Severity.INCONSISTENCY)]
+
+
+def await_leader_on_side(loser: Node, queue: str, side: Node, cluster: Cluster) -> str:
+    """Wait until ``side`` reports a leader other than ``loser``, and return it."""
+    return await_match(
+        lambda: str(side.api.queue(cluster.vhost, queue)["node"]),
+        lambda name: name != loser.name,
+        what=f"a leader of {queue} other than {loser} in the view of {side}",
+        within=seconds(15),
+        ignore=(ToolFailed, KeyError),
+    )
+
+
+def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
+    """Wait for every broker to report a partition. Return the peers from which each one is partitioned."""
+
+    def read_partitions(node: Node) -> frozenset[str]:
+        own_state = node.view().get(node.name, {})
+        return frozenset(str(peer) for peer in own_state.get("partitions") or ())
+
+    return poll_until(
+        lambda: {str(node): read_partitions(node) for node in cluster.nodes},
+        lambda split: all(split.values()),
+        what="every broker to report the partition",
+        within=seconds(30),
+        every=0.5,
+        ignore=(ToolFailed,),
+    )

@@ -1,1 +1,1 @@
-"""Cuts the power under load, and judges what has survived."""
+"""Puts a load on the queues during a power cut, and judges what has survived."""

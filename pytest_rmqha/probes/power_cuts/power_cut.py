@@ -1,4 +1,4 @@
-"""Cuts the power under load, and records what was published and what survived. ``power_cut_loss`` judges it.
+"""Records what was published before a power cut, and what has survived it.
 
 No consumer runs before the cut, because a message that was delivered at once would hide that it never reached a disk.
 
@@ -61,29 +61,62 @@ class PowerCut:
     is_served: bool  # whether every publisher then got a confirm
 
 
-def cut_power_under_load(
-    stage: Stage, fault: Fault, targets: Sequence[Target], healthy_within: Budget = seconds(60)
-) -> PowerCut:
-    """Publish to the queues, cut the power, boot the hosts, and read the queues back."""
-    has_survivors = any(node.service not in fault.targets for node in stage.cluster.nodes)
-    with stage.sharing.offer(), load_access(stage, collect_affected_queues(targets)):
-        stage.sharing.before_fault(fault)
-        if has_survivors:
-            stage.aim_ordinary_clients(next(node for node in stage.cluster.nodes if node.service in fault.targets))
-        _flush_declarations_to_disk(stage, targets)
-        unreplicated = _find_unreplicated_victims(stage, fault, targets)
-        load = QueueLoad(stage, targets)
-        began = clock.now()
-        targets_by_stream = load.publish_steadily(MAX_MESSAGES)
-        load.workload.require_messages_at_risk()
+class PowerCutWatch:
+    """Publishes to the queues until the power is cut, and reads them back after the boot.
 
-        with _cut_power(stage, load, fault, targets) as samples:
-            cut_at = find_last_injection(stage.events).at
-            stage.sharing.during_fault()
-            if has_survivors:
-                _await_new_leaders(stage, load, targets_by_stream, unreplicated)
+    Inject the ``fault`` within the block of ``publishing``, and call ``observe_outage`` while it is in effect.
+    """
 
-        problems = _await_healthy(stage, healthy_within)
+    result: PowerCut
+    """The observations, once that block has ended."""
+
+    def __init__(
+        self, stage: Stage, fault: Fault, targets: Sequence[Target], healthy_within: Budget = seconds(60)
+    ) -> None:
+        self._stage = stage
+        self._fault = fault
+        self._targets = targets
+        self._healthy_within = healthy_within
+        self._victims = [node for node in stage.cluster.nodes if node.service in fault.targets]
+        self._has_survivors = len(self._victims) < len(stage.cluster.nodes)
+        self._sampling = contextlib.ExitStack()
+
+    @contextlib.contextmanager
+    def publishing(self) -> Iterator[None]:
+        stage = self._stage
+        with stage.sharing.offer(), load_access(stage, collect_affected_queues(self._targets)):
+            stage.sharing.before_fault(self._fault)
+            self._start_load()
+            with self._sampling:
+                samples = self._sampling.enter_context(sample_counters(self._load))
+                if not _await_confirms(self._load):
+                    raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
+                await_exposure(stage, self._targets)
+                yield
+            self.result = self._observe_recovery(samples)
+
+    def observe_outage(self) -> None:
+        """End the sampling of the load. If some brokers have kept their power, wait until they confirm messages."""
+        self._sampling.close()
+        self._stage.sharing.during_fault()
+        if self._has_survivors:
+            _await_new_leaders(self._stage, self._load, self._targets_by_stream, self._unreplicated)
+
+    def _start_load(self) -> None:
+        stage = self._stage
+        if self._has_survivors:
+            stage.aim_ordinary_clients(self._victims[0])
+        _flush_declarations_to_disk(stage, self._targets)
+        self._unreplicated = _find_unreplicated_victims(stage, self._fault, self._targets)
+        self._load = QueueLoad(stage, self._targets)
+        self._began = clock.now()
+        self._targets_by_stream = self._load.publish_steadily(MAX_MESSAGES)
+        self._load.workload.require_messages_at_risk()
+
+    def _observe_recovery(self, samples: Sequence[CounterSample]) -> PowerCut:
+        stage = self._stage
+        load = self._load
+        problems = _await_healthy(stage, self._healthy_within)
         healthy_after = seconds_since_heal(stage.events)
         unavailable = _find_unavailable_queues(stage, problems)
         is_available = not unavailable and all(problem.queue for problem in problems)
@@ -93,32 +126,21 @@ def cut_power_under_load(
             give_up_on_silent_queues(stage)
         history = _read_back(load, unavailable)
 
-    # Surviving brokers keep the counters rising after the cut. Without any, the last sample is the most exact.
-    sample_at_cut = find_sample_after(samples, cut_at + FREEZE_DELAY) if has_survivors else samples[-1]
-    return PowerCut(
-        history=history,
-        targets=targets_by_stream,
-        progress=list_progress(samples, began, cut_at),
-        published_at_cut=sample_at_cut.attempted,
-        has_spent_load=has_spent_load,
-        idle=_find_idle_queues(targets_by_stream, samples, cut_at),
-        problems=problems,
-        lacks_only_replicas=bool(problems) and is_available,
-        healthy_after=healthy_after,
-        is_served=is_served,
-    )
-
-
-@contextlib.contextmanager
-def _cut_power(stage: Stage, load: QueueLoad, fault: Fault, targets: Sequence[Target]) -> Iterator[list[CounterSample]]:
-    """Sample the load until the power is cut, and yield the samples. The power returns at the end of the block."""
-    with contextlib.ExitStack() as outage:
-        with sample_counters(load) as samples:
-            if not _await_confirms(load):
-                raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
-            await_exposure(stage, targets)
-            outage.enter_context(stage.chaos.inject(fault))  # the outage outlasts the sampling
-        yield samples
+        cut_at = find_last_injection(stage.events).at
+        # Surviving brokers keep the counters rising after the cut. Without any, the last sample is the most exact.
+        sample_at_cut = find_sample_after(samples, cut_at + FREEZE_DELAY) if self._has_survivors else samples[-1]
+        return PowerCut(
+            history=history,
+            targets=self._targets_by_stream,
+            progress=list_progress(samples, self._began, cut_at),
+            published_at_cut=sample_at_cut.attempted,
+            has_spent_load=has_spent_load,
+            idle=_find_idle_queues(self._targets_by_stream, samples, cut_at),
+            problems=problems,
+            lacks_only_replicas=bool(problems) and is_available,
+            healthy_after=healthy_after,
+            is_served=is_served,
+        )
 
 
 def _find_unreplicated_victims(stage: Stage, fault: Fault, targets: Sequence[Target]) -> set[Queue]:

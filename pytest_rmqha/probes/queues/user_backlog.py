@@ -36,6 +36,7 @@ from pytest_rmqha.scenarios.user_queues.declared_queues import load_access, plan
 from pytest_rmqha.scenarios.user_queues.queue_load import BACKLOG, LIVE, TRICKLE, QueueLoad, outlasts_experiments
 from pytest_rmqha.stack.cluster import Node
 from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.workload import Workload
 
 MIN_CAPACITY = 100
 """A queue with a lower length limit has no room for the load."""
@@ -69,15 +70,23 @@ class UserTraffic:
         verify(self.history, attach_diagnosis(check_user_queues, diagnose, symptoms))
 
 
+def add_user_backlog(
+    stage: Stage, workload: Workload, victim: Node, during: str, *, patience: float | None = None
+) -> UserBacklog:
+    """Give the user's replicated queues a backlog and slow publishers, for as long as the workload runs.
+
+    ``during`` names the fault in the notes. ``patience`` is the confirm timeout for mirrored queues, in seconds. It
+    must keep their publishers from opening a new channel on an isolated leader.
+    """
+    backlog = UserBacklog(stage, victim, during, patience)
+    workload.surroundings.insert(0, backlog.at_risk)  # filling and draining can take minutes, which no client must feel
+    return backlog
+
+
 class UserBacklog:
     """The load on the user's queues. The ``victim`` is made to lead them, as far as their type allows."""
 
-    def __init__(self, stage: Stage, victim: Node, during: str, *, patience: float | None = None) -> None:
-        """``during`` names the fault in the notes.
-
-        ``patience`` is the confirm timeout for mirrored queues, in seconds. It must keep their publishers from opening
-        a new channel on an isolated leader.
-        """
+    def __init__(self, stage: Stage, victim: Node, during: str, patience: float | None = None) -> None:
         self._stage = stage
         self._victim = victim
         self._during = during
@@ -90,11 +99,11 @@ class UserBacklog:
 
     @property
     def traffic(self) -> UserTraffic:
-        """Return the result, once ``at_risk`` has ended."""
+        """Return the result, once the workload has ended."""
         return UserTraffic(self._load.workload.history if self._load else None, self._notes)
 
     @contextlib.contextmanager
-    def at_risk(self) -> Iterator[UserBacklog]:
+    def at_risk(self) -> Iterator[None]:
         """Hold the backlog during a block that injects and heals a fault, and then account for every message."""
         with user_queues(self._stage) as reported:
             kinds = plan_load(self._stage, reported.queues).kinds
@@ -103,16 +112,17 @@ class UserBacklog:
             self._notes = (*reported.notes, *self._list_coverage(replicated, targets))
             shares = self._divide_backlog(targets)
             if not shares:
-                yield self
+                yield
                 return
 
             with load_access(self._stage, [target.queue for target in targets]):
                 load = QueueLoad(self._stage, [target for target, _ in shares], session="user queues")
                 self._load = load
+                self._stage.workloads.insert(0, self._stage.workloads.pop())  # the reports show the last one
                 try:
                     self._fill(load, shares)
                     self._start_publishers(load)
-                    yield self
+                    yield
                     self._await_recovery(load)
                 except Exception:  # any error is raised again, once the publishers have stopped
                     _abort(load)

@@ -7,6 +7,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
@@ -21,6 +22,7 @@ from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.probes.brokers.cluster_name import ClusterName
 from pytest_rmqha.probes.clients.connection_sample import ConnectionSample
 from pytest_rmqha.probes.ports.open_endpoints import EndpointFindings, GuestLogin
 from pytest_rmqha.scenarios.checks import make_diagnoser
@@ -38,6 +40,7 @@ from pytest_rmqha.testing import (
     skip_diagnosis,
 )
 from suites.general.test_healthy_stack import check_connections_served, check_endpoints
+from suites.partitions.test_isolated_broker import judge_isolated_broker
 from tests.mutation.mutant import write_reference
 from tests.support.doubles.fakes import FakeStack, World
 from tests.support.doubles.scripted_engine import run_engine
@@ -174,9 +177,7 @@ def test_late_clients_and_a_healthy_broker_marked_down_depend_on_timing() -> Non
         confirmed_while_cut=0,
     )
 
-    failures = list_failures(
-        importlib.import_module("suites.partitions.test_isolated_broker").judge_isolated_broker, isolation, None
-    )
+    failures = list_failures(lambda diagnose: judge_isolated_broker(SimpleNamespace(diagnose=diagnose), isolation))
 
     assert failures == [("new_clients_are_served", True), ("nobody_else_is_drained", True)]
 
@@ -199,9 +200,7 @@ def test_a_lagging_replica_depends_on_timing_and_an_undeclared_one_does_not(memb
 def test_a_missing_cluster_name_depends_on_timing_and_a_wrong_one_does_not(
     names: tuple[str, ...], is_timed: bool
 ) -> None:
-    renaming = importlib.import_module("suites.restart.whole_cluster").ClusterName(
-        set_to="new", configured=frozenset(), reported=names, brokers=2, management_at_the_vip=True
-    )
+    renaming = ClusterName(set_to="new", configured=frozenset(), reported=names, brokers=2, management_at_the_vip=True)
 
     verdict = importlib.import_module("suites.membership.test_members_and_metadata").check_cluster_name(renaming)
 

@@ -10,14 +10,13 @@ import pytest
 
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model import objectives
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.probes.brokers.isolation import MinorityPause, check_minority_pause
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.deployment.single_points import check_redundancy
 from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
@@ -89,10 +88,8 @@ def lose_messages(symptoms_of_fault, stack):
 
 
 def fail_to_pause(stack):
-    suite = importlib.import_module("suites.partitions.test_isolated_broker")
-    with recording() as verdicts, pytest.raises(InvariantNotUpheld):
-        suite.judge_minority_pause(math.inf, True, seconds(90), stack.diagnose, tick_time=60)
-    return verdicts[0]
+    pause = MinorityPause(after=math.inf, others_answered=True, tick_time=60)
+    return check_minority_pause(pause, seconds(90), stack.diagnose)[0]
 
 
 def keep_clients(stack, *, stayed_up):

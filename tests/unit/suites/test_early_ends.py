@@ -67,12 +67,12 @@ def stage(world, monkeypatch):
 def test_cut_is_held_until_both_sides_have_noticed_and_ignored_it(
     experiments, stage, evidence, waited, strategy, peers_of_victim, peers_of_keeper, expected
 ):
-    cuts = experiments("suites.partitions.cuts")
+    pauses = experiments("pytest_rmqha.probes.brokers.pauses")
     victim = stage.cluster.nodes[1]
     evidence.strategies["rmq2"] = strategy
     evidence.connected_peers |= {"rmq1": peers_of_keeper, "rmq2": peers_of_victim}
 
-    paused_after = cuts.await_pause(stage, victim, seconds(30), cuts.rule_out_pause(stage.cluster, victim))
+    paused_after = pauses.await_pause(stage, victim, seconds(30), pauses.rule_out_pause(stage.cluster, victim))
 
     assert (paused_after, waited()) == (math.inf, expected)
 
@@ -82,7 +82,7 @@ def test_outage_in_a_cut_without_a_pause_is_measured_or_marked_as_cut_short(expe
     workload = Mock()
     workload.await_progress.side_effect = None if is_served else InvariantNotUpheld("no confirm")
 
-    experiments("suites.partitions.cuts").await_clients_without_pause(stage, workload)
+    experiments("pytest_rmqha.probes.brokers.pauses").await_clients_without_pause(stage, workload)
 
     assert any(event.data.get("cut_short") for event in stage.timeline.events) is not is_served
 
@@ -91,11 +91,11 @@ def test_outage_in_a_cut_without_a_pause_is_measured_or_marked_as_cut_short(expe
 def test_pair_that_ignores_partitions_is_not_expected_to_pause(
     experiments, stage, evidence, waited, monkeypatch, strategy, expected
 ):
-    cuts = experiments("suites.partitions.cuts")
-    monkeypatch.setattr(cuts, "watch_paused", lambda *_: frozenset())
+    pauses = experiments("pytest_rmqha.probes.brokers.pauses")
+    monkeypatch.setattr(pauses, "watch_paused", lambda *_: frozenset())
     evidence.strategies["rmq2"] = strategy
 
-    cuts.await_pair_paused(stage.cluster)
+    pauses.await_pair_paused(stage.cluster)
 
     assert waited() == expected
 

@@ -50,7 +50,7 @@ def test_check_that_never_failed_on_an_isolated_broker_is_not_too_slow(monkeypat
         monkeypatch.setattr(suite, name, Mock(return_value=()))
     isolation = Mock(drained_after=drained_after, victim="mq1", waiting=(), others=())
 
-    suite.judge_isolated_broker(isolation, Mock(), blame_every_rule)
+    suite.judge_isolated_broker(Mock(diagnose=blame_every_rule), isolation)
 
     for diagnose in (suite.build_checkers.call_args.args[2], isolation.user_traffic.verify_waits.call_args.args[1]):
         assert ("haproxy.slow-check" in name_rules(diagnose(Symptom.DEAD_BROKER))) == is_blamed

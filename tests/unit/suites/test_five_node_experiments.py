@@ -19,8 +19,11 @@ from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.model.topology import Services
+from pytest_rmqha.probes.brokers import cluster_name, cold_start
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.node import EVALUATED
+from suites.restart import test_start_order as start_order
+from suites.restart import whole_cluster
 from tests.support.doubles.fakes import Answer, World
 from tests.support.stages import make_stage, stub
 
@@ -34,20 +37,18 @@ def suite() -> Callable[[str], Any]:
 
 
 @pytest.fixture
-def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[list[str], str]]:
+def restart_cluster(monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[list[str], str]]:
     """Run a cluster restart. Return what was done to the brokers, in order, and the fault's title.
 
     The first watch of a booting broker raises ``error``.
     """
 
     def run(name: str, world: World, version: str, error: BaseException | None = None) -> tuple[list[str], str]:
-        is_test = name.startswith("test_")
-        experiments = suite("suites.restart.test_start_order" if is_test else "suites.restart.whole_cluster")
         actions = world.containers.done
         errors = [error] if error else []
-        load = MagicMock(confirm_late_messages=lambda: actions.append("confirm"))
         stage = make_stage(world, version=version, balancers=(), services=Services(management_at_vip=None))
-        monkeypatch.setattr(experiments, "WrongOrderLoad" if is_test else "RestartLoad", MagicMock(return_value=load))
+        for method in ("workload_led_by", "add_backlog", "verify_service"):
+            stub(stage, method, return_value=MagicMock())
 
         def watch(node: Any, *_: Any) -> Any:
             actions.append(f"watch {node}")
@@ -55,16 +56,18 @@ def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[...
                 raise errors.pop()
             return MagicMock()
 
-        monkeypatch.setattr(suite("suites.restart.whole_cluster"), "watch_solo_start", watch)
-        if is_test:
-            monkeypatch.setattr(suite("suites.restart.wrong_order"), "watch_waiting", watch)
-            stub(stage, "verify_service")
-            for checking in ("judge", "check_waited", "check_healthy", "check_messages_kept", "extend_by_watch_time"):
-                monkeypatch.setattr(experiments, checking, MagicMock())
-            getattr(experiments, name)(stage, MagicMock())
+        monkeypatch.setattr(cold_start, "watch_solo_start", watch)
+        monkeypatch.setattr(cold_start, "watch_waiting", watch)
+        if name.startswith("test_"):
+            late = MagicMock(await_confirms=lambda: actions.append("confirm"))
+            monkeypatch.setattr(start_order, "LateMessages", MagicMock(return_value=late))
+            for step in ("add_parked_messages", "add_user_backlog", "judge", "extend_by_watch_time"):
+                monkeypatch.setattr(start_order, step, MagicMock())
+            getattr(start_order, name)(stage, MagicMock())
         else:
-            monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
-            getattr(experiments, name)(stage)
+            monkeypatch.setattr(whole_cluster, "add_parked_messages", MagicMock())
+            monkeypatch.setattr(cluster_name, "configured_name", lambda _node: "")
+            getattr(whole_cluster, name)(stage)
         return [what.replace(" rmq", " ") for what in actions], stage.chaos.confirmed[0].title
 
     return run

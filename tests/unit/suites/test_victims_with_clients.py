@@ -40,8 +40,7 @@ def test_stopped_leader_is_the_broker_with_clients(stage, monkeypatch):
 
 def test_power_cut_prefers_the_broker_with_clients(stage, monkeypatch):
     chapter = importlib.import_module("suites.restart.test_power_cut")
-    monkeypatch.setattr(chapter, "user_queues", MagicMock())
-    monkeypatch.setattr(chapter, "choose_kinds", lambda *_: [])
+    monkeypatch.setattr(chapter, "user_queue_kinds", MagicMock())
     monkeypatch.setattr(chapter, "choose_victim", lambda *_, preferred: (preferred, ["a queue"]))
     monkeypatch.setattr(chapter, "power_cut", lambda _cluster, node: stop_at(MagicMock(title=str(node))))
 

@@ -11,6 +11,7 @@ from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.errors import GapInCopy, InvariantNotUpheld
 from pytest_rmqha.model.client_protocols import ClientProtocol
 from pytest_rmqha.probes.balancers import marked_down
+from pytest_rmqha.probes.brokers.cluster_name import ClusterName
 from pytest_rmqha.probes.ports import entry_survey, open_endpoints
 from pytest_rmqha.probes.ports.advertised_addresses import AdvertisedAddresses
 from pytest_rmqha.probes.ports.amqp_ports import AmqpPort
@@ -24,7 +25,6 @@ from pytest_rmqha.testing import seconds, skip_diagnosis
 from suites.balancers import test_monitoring
 from suites.general import entry_ports, test_entry_ports, test_healthy_stack
 from suites.membership import test_members_and_metadata
-from suites.restart.whole_cluster import ClusterName
 from tests.support.inputs.balancer_copies import load_servers
 from tests.support.inputs.balancer_pair import HAPROXY
 from tests.support.inputs.unset_variables import CHECK_WITH_LOGIN, IN_MANAGEMENT_CHECK, with_backend

@@ -1,6 +1,5 @@
 """The probes and checks of a broker that returns with an empty disk pass only on evidence."""
 
-import importlib
 import json
 import subprocess
 from unittest.mock import Mock
@@ -11,6 +10,8 @@ from pytest_rmqha.base import dialling
 from pytest_rmqha.base.text.location import Diagnosis
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.probes.brokers import empty_disk
+from suites.membership import test_empty_disk as suite
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.stages import make_stage
 
@@ -58,16 +59,6 @@ class EmptiedBroker:
 
 
 @pytest.fixture
-def suite():
-    return importlib.import_module("suites.membership.test_empty_disk")
-
-
-@pytest.fixture
-def experiment(suite):
-    return importlib.import_module("pytest_rmqha.probes.brokers.empty_disk")
-
-
-@pytest.fixture
 def broker(monkeypatch):
     """Provide the broker, with a fake clock and a network that refuses every connection."""
     FakeClock(stride=10).install(monkeypatch)
@@ -77,11 +68,11 @@ def broker(monkeypatch):
 
 
 @pytest.fixture
-def check_broker(suite, experiment, broker):
+def check_broker(broker):
     """Return a function that probes the broker with a workload, and returns the outcome of each check."""
 
     def check(workload):
-        second_cluster = experiment.probe_second_cluster(broker.stage, workload, broker.node, broker.keeper)
+        second_cluster = empty_disk.probe_second_cluster(broker.stage, workload, broker.node, broker.keeper)
         verdicts = suite.check_second_cluster(broker.node, second_cluster, lambda _: Diagnosis())
         return {verdict.checker: verdict.outcome for verdict in verdicts}
 
@@ -89,13 +80,13 @@ def check_broker(suite, experiment, broker):
 
 
 @pytest.fixture
-def list_missing(experiment, broker):
+def list_missing(broker):
     """Let the broker rejoin with everything that it had. Return a function that lists what it lacks."""
     members = broker.world.names
     broker.world.has_queue("orders", type="quorum", leader=broker.keeper.name, members=members, online=list(members))
-    broker.answers["query_messages_total"] = Answer(out=str(experiment.BACKLOG_SIZE))
-    before = experiment.count_replicas(broker.keeper)
-    return lambda: experiment.await_replicas(broker.stage, broker.node, broker.keeper, before)
+    broker.answers["query_messages_total"] = Answer(out=str(empty_disk.BACKLOG_SIZE))
+    before = empty_disk.count_replicas(broker.keeper)
+    return lambda: empty_disk.await_replicas(broker.stage, broker.node, broker.keeper, before)
 
 
 @pytest.mark.parametrize(
@@ -158,25 +149,25 @@ def test_broker_that_rejoins_must_have_the_definitions_of_its_peers(broker, list
     assert list_missing() == [f"{broker.node} does not have the definitions of {broker.keeper}"]
 
 
-def test_broker_that_is_still_booting_is_undecided(experiment, broker):
+def test_broker_that_is_still_booting_is_undecided(broker):
     broker.answers["rabbit_boot_state"] = Answer(out="booting\n")
 
     with pytest.raises(NoVerdict, match="still booting"):
-        experiment.await_arrival(broker.stage, broker.node)
+        empty_disk.await_arrival(broker.stage, broker.node)
 
 
-def test_broker_that_has_stopped_booting_stays_down(experiment, broker):
+def test_broker_that_has_stopped_booting_stays_down(broker):
     broker.answers["rabbit_boot_state"] = Answer(out="stopped\n")
 
-    assert experiment.await_arrival(broker.stage, broker.node) is experiment.Arrival.STAYED_DOWN
+    assert empty_disk.await_arrival(broker.stage, broker.node) is empty_disk.Arrival.STAYED_DOWN
 
 
-def test_disk_is_emptied_but_its_mount_point_and_the_cookie_stay(experiment, tmp_path):
+def test_disk_is_emptied_but_its_mount_point_and_the_cookie_stay(tmp_path):
     for name in ("data/quorum/names.dets", "data/.hidden", "feature_flags", ".erlang.cookie"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
     paths = [tmp_path / "data", tmp_path / "data/quorum", tmp_path / "feature_flags"]
 
-    subprocess.run(["sh", "-ec", experiment.EMPTY_SCRIPT, "sh", *paths], check=True)
+    subprocess.run(["sh", "-ec", empty_disk.EMPTY_SCRIPT, "sh", *paths], check=True)
 
     assert sorted(path.name for path in tmp_path.rglob("*")) == [".erlang.cookie", "data"]

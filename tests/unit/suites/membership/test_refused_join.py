@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import importlib
-
 import pytest
+
+from suites.membership import refused_join
 
 DIAGNOSED = """Clustering node rabbit@rmq3 with rabbit@rmq1x
 Error: unable to perform an operation on node 'rabbit@rmq1x'. Please see diagnostics information and suggestions below.
@@ -32,4 +32,4 @@ Error:
     ],
 )
 def test_reason_for_a_refused_join_is_extracted(text: str, reason: str) -> None:
-    assert importlib.import_module("suites.membership.refused_join").reason_of(text) == reason
+    assert refused_join.reason_of(text) == reason

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import importlib
-
 import pytest
 
 from pytest_rmqha.model.findings.verdict import Outcome
+from suites.membership import test_replacement as replacement
 
 
 @pytest.mark.parametrize(
@@ -15,7 +14,7 @@ from pytest_rmqha.model.findings.verdict import Outcome
 def test_every_queue_needs_a_replica_on_the_new_broker(nodes, outcome, missing):
     in_sync = {"jobs": frozenset("abc"), "orders": frozenset(nodes)}
 
-    verdict = importlib.import_module("suites.membership.test_replacement").check_replicas(in_sync, frozenset("abc"))
+    verdict = replacement.check_replicas(in_sync, frozenset("abc"))
 
     assert verdict.outcome is outcome
     assert verdict.reason.endswith(f"missing: {missing}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 from collections.abc import Mapping
 from dataclasses import replace
 from types import SimpleNamespace
@@ -12,12 +11,11 @@ import pytest
 
 from pytest_rmqha.errors import NoVerdict, ToolFailed
 from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.probes.brokers.cluster_name import configured_name
+from suites.membership import test_members_and_metadata as metadata
+from suites.restart import durability
+from suites.restart import test_single_broker as single_broker
 from tests.support.doubles.fakes import Answer, World
-
-
-@pytest.fixture
-def suite() -> Any:
-    return importlib.import_module
 
 
 class ScriptedNode:
@@ -27,9 +25,9 @@ class ScriptedNode:
         self.api = SimpleNamespace(get=lambda path: paths[path], queues=lambda vhost: paths[f"queues/{vhost}"])
 
 
-def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
+def test_every_exchange_is_bound_to_every_queue() -> None:
     world = World()
-    suite("suites.restart.durability").declare_both_kinds(world.cluster)
+    durability.declare_both_kinds(world.cluster)
 
     wrote = [what for what in world.apis[0].wrote if what[0] == "binding"]
     assert [(source, queue) for _, _, source, queue, _ in wrote] == [
@@ -44,15 +42,14 @@ def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
     }
 
 
-def test_transient_queue_is_not_declared_if_the_series_refuses_it(suite: Any) -> None:
+def test_transient_queue_is_not_declared_if_the_series_refuses_it() -> None:
     world = World()
-    suite("suites.restart.durability").declare_both_kinds(world.cluster, non_durable_queue=False)
+    durability.declare_both_kinds(world.cluster, non_durable_queue=False)
 
     assert [q["name"] for q in world.apis[0].queues("/")] == ["durable.queue"]
 
 
-def test_bindings_are_named_by_source_and_destination(suite: Any) -> None:
-    kinds = suite("suites.restart.durability")
+def test_bindings_are_named_by_source_and_destination() -> None:
     node = ScriptedNode(
         {
             "queues/v": [{"name": "durable.queue"}, {"name": "loaded"}],
@@ -64,18 +61,18 @@ def test_bindings_are_named_by_source_and_destination(suite: Any) -> None:
         }
     )
 
-    assert kinds.objects_of(node, "v") == kinds.KEPT
+    assert durability.objects_of(node, "v") == durability.KEPT
 
 
 @pytest.mark.parametrize(("version", "takes"), [("3.8.9", True), ("3.10.8", True), ("4.0.5", True), ("4.3.6", False)])
-def test_transient_queues_are_refused_from_4_3_on(suite: Any, version: str, takes: bool) -> None:
+def test_transient_queues_are_refused_from_4_3_on(version: str, takes: bool) -> None:
     node = replace(World().nodes[0], api=ScriptedNode({"overview": {"rabbitmq_version": version}}).api)
 
     assert node.series.allows_transient_queues is takes
 
 
-def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:
-    kept = suite("suites.restart.durability").KEPT
+def make_observation(counts: Any = None, **changes: Any) -> Any:
+    kept = durability.KEPT
     arrived = {
         "persistent.durable": (100, 100),
         "transient.durable": (40, 0),
@@ -88,7 +85,7 @@ def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:
     before = kept | {f"fleeting.{n}" for n in range(5)}
     durable = frozenset({"durable.queue", "quorum.parked", "loaded"})
     states = dict.fromkeys(durable, "running")
-    observation = suite("suites.restart.durability").Durability(
+    observation = durability.Durability(
         history=None,
         healthy_after=1.0,
         durable=durable,
@@ -105,33 +102,31 @@ def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:
 HELD, BROKEN = Outcome.HELD, Outcome.BROKEN
 
 
-def outcomes(suite: Any, observation: Any) -> list[Outcome]:
-    return [verdict.outcome for verdict in suite("suites.restart.test_single_broker").check_durability(observation)]
+def outcomes(observation: Any) -> list[Outcome]:
+    return [verdict.outcome for verdict in single_broker.check_durability(observation)]
 
 
-def test_expected_survivors_of_a_restart_pass(suite: Any) -> None:
-    assert outcomes(suite, make_observation(suite)) == [HELD, HELD, HELD]
+def test_expected_survivors_of_a_restart_pass() -> None:
+    assert outcomes(make_observation()) == [HELD, HELD, HELD]
 
 
-def test_expected_survivors_pass_without_transient_queues(suite: Any) -> None:
-    kept = suite("suites.restart.durability").KEPT
+def test_expected_survivors_pass_without_transient_queues() -> None:
+    kept = durability.KEPT
     before = {"rmq1": kept | {"nondurable.exchange", "nondurable.exchange→durable.queue"}}
-    observation = make_observation(
-        suite, {"persistent.nondurable": None}, objects_before=before, non_durable_queue=False
-    )
+    observation = make_observation({"persistent.nondurable": None}, objects_before=before, non_durable_queue=False)
 
-    assert outcomes(suite, observation) == [HELD, HELD, HELD]
+    assert outcomes(observation) == [HELD, HELD, HELD]
 
 
-def test_missing_or_surplus_object_fails(suite: Any) -> None:
-    kept = suite("suites.restart.durability").KEPT
+def test_missing_or_surplus_object_fails() -> None:
+    kept = durability.KEPT
 
-    assert outcomes(suite, make_observation(suite, objects_after={"rmq1": kept - {"durable.queue"}})) == [
+    assert outcomes(make_observation(objects_after={"rmq1": kept - {"durable.queue"}})) == [
         BROKEN,
         HELD,
         HELD,
     ]
-    assert outcomes(suite, make_observation(suite, objects_after={"rmq1": kept | {"nondurable.queue"}})) == [
+    assert outcomes(make_observation(objects_after={"rmq1": kept | {"nondurable.queue"}})) == [
         BROKEN,
         HELD,
         HELD,
@@ -142,32 +137,27 @@ def test_missing_or_surplus_object_fails(suite: Any) -> None:
     ("stream", "counts"),
     [("persistent.durable", (100, 99)), ("transient.durable", (40, 1)), ("transient.quorum", (40, 0))],
 )
-def test_missing_or_surplus_message_fails(suite: Any, stream: str, counts: tuple[int, int]) -> None:
-    assert outcomes(suite, make_observation(suite, {stream: counts})) == [HELD, BROKEN, HELD]
+def test_missing_or_surplus_message_fails(stream: str, counts: tuple[int, int]) -> None:
+    assert outcomes(make_observation({stream: counts})) == [HELD, BROKEN, HELD]
 
 
 @pytest.mark.parametrize("state", ["", "down", None])
-def test_stopped_stateless_or_missing_queue_fails(suite: Any, state: str | None) -> None:
+def test_stopped_stateless_or_missing_queue_fails(state: str | None) -> None:
     states = {"durable.queue": "running", "loaded": "running", "quorum.parked": state}
-    observation = make_observation(
-        suite, states={name: reported for name, reported in states.items() if reported is not None}
-    )
+    observation = make_observation(states={name: reported for name, reported in states.items() if reported is not None})
 
-    assert outcomes(suite, observation) == [HELD, HELD, BROKEN]
-    assert (
-        "1 of 3 durable test queues"
-        in suite("suites.restart.test_single_broker").check_durability(observation)[-1].reason
-    )
+    assert outcomes(observation) == [HELD, HELD, BROKEN]
+    assert "1 of 3 durable test queues" in single_broker.check_durability(observation)[-1].reason
 
 
-def test_object_absent_before_the_restart_is_undecided(suite: Any) -> None:
-    observation = make_observation(suite)
+def test_object_absent_before_the_restart_is_undecided() -> None:
+    observation = make_observation()
     with pytest.raises(NoVerdict, match=r"0 of 40 transient\.durable messages were confirmed"):
-        outcomes(suite, make_observation(suite, {"transient.durable": (0, 0)}))
+        outcomes(make_observation({"transient.durable": (0, 0)}))
     with pytest.raises(NoVerdict, match="objects before the fault"):
-        outcomes(suite, replace(observation, objects_before=observation.objects_after))
+        outcomes(replace(observation, objects_before=observation.objects_after))
     with pytest.raises(NoVerdict, match=r"0 of 100 persistent\.nondurable messages were confirmed"):
-        outcomes(suite, make_observation(suite, {"persistent.nondurable": (0, 0)}))
+        outcomes(make_observation({"persistent.nondurable": (0, 0)}))
 
 
 # the cluster's name
@@ -177,19 +167,19 @@ def test_object_absent_before_the_restart_is_undecided(suite: Any) -> None:
     ("output", "name"),
     [('<<"cHJvZA==">>\n', "prod"), ("<<>>\n", ""), ('<<"">>\n', ""), ('<<"YsO8cm8=">>\n', "büro")],
 )
-def test_cluster_name_is_read_from_the_running_configuration(suite: Any, output: str, name: str) -> None:
+def test_cluster_name_is_read_from_the_running_configuration(output: str, name: str) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(out=output)
 
-    assert suite("suites.restart.whole_cluster").configured_name(world.nodes[0]) == name
+    assert configured_name(world.nodes[0]) == name
 
 
-def test_answer_without_a_name_is_a_tool_failure(suite: Any) -> None:
+def test_answer_without_a_name_is_a_tool_failure() -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(out="")
 
     with pytest.raises(ToolFailed, match="could not read the configured cluster_name of rmq1"):
-        suite("suites.restart.whole_cluster").configured_name(world.nodes[0])
+        configured_name(world.nodes[0])
 
 
 NAMES = ("renamed-1", "renamed-1", "renamed-1", "renamed-1", "renamed-1")
@@ -209,13 +199,13 @@ NAMES = ("renamed-1", "renamed-1", "renamed-1", "renamed-1", "renamed-1")
     ],
 )
 def test_cluster_name_must_be_the_assigned_or_the_configured_one(
-    suite: Any, names: tuple[str, ...], configured: frozenset[str], is_held: bool
+    names: tuple[str, ...], configured: frozenset[str], is_held: bool
 ) -> None:
     def reported(names: tuple[str, ...], at_the_vip: bool) -> Any:
         observation = SimpleNamespace(
             set_to=names[0], reported=names[1:], configured=configured, management_at_the_vip=at_the_vip, brokers=3
         )
-        return suite("suites.membership.test_members_and_metadata").check_cluster_name(observation)
+        return metadata.check_cluster_name(observation)
 
     verdict = reported(names, True)
 

@@ -1,7 +1,6 @@
 """The backlogs that the faults put at risk, in the test's queues and in the user's."""
 
 import contextlib
-import importlib
 import math
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
@@ -14,7 +13,9 @@ from pytest_rmqha.model.backlog import divide_within
 from pytest_rmqha.model.findings.notes import NOT_TESTED
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.plan import make_plan
+from pytest_rmqha.probes.queues import user_backlog
 from pytest_rmqha.scenarios import backlog as backlog_module
+from pytest_rmqha.scenarios.user_queues import declared_queues
 from tests.support.inputs.definitions import inventory, queue
 from tests.support.stages import make_stage
 
@@ -57,16 +58,11 @@ def test_both_sides_have_clients_and_none_opens_a_channel_on_the_victim_again():
     workload.require_messages_at_risk.assert_called_once()
 
 
-@pytest.mark.parametrize("error", [None, NoVerdict("a later wait has failed")])
-def test_backlog_that_is_released_early_gets_one_reader(error):
+def test_backlog_gets_a_reader_even_if_the_block_fails():
     workload = make_workload(held=100)
-    backlog = backlog_module.LeaderBacklog(workload, ["q"], VICTIM, KEEPER)
 
-    with contextlib.suppress(NoVerdict), backlog.at_risk():
-        backlog.release()
-        assert workload.consume.call_args.kwargs["role"] == "reader.q"
-        if error:
-            raise error
+    with pytest.raises(NoVerdict), backlog_module.LeaderBacklog(workload, ["q"], VICTIM, KEEPER).at_risk():
+        raise NoVerdict("a wait has failed")
 
     assert [call.kwargs["role"] for call in workload.consume.call_args_list].count("reader.q") == 1
 
@@ -91,7 +87,6 @@ def test_confirms_of_messages_that_were_already_sent_are_not_late(confirmed, is_
 @pytest.fixture
 def load_user_queues(monkeypatch):
     """Return a function that runs a ``UserBacklog``. It returns that, and the most messages for each queue by role."""
-    module = importlib.import_module("pytest_rmqha.probes.queues.user_backlog")
 
     def run(*queues, agreed=None, confirmed=10**6):
         plan = make_plan(inventory(*queues))
@@ -100,21 +95,25 @@ def load_user_queues(monkeypatch):
         load = MagicMock()
         load.workload.progress.return_value = {"backlog": (confirmed, 0)}
 
-        def make_load(_stage, targets, **_options):
+        def make_load(stage, targets, **_options):
+            stage.workloads.append(load.workload)
             load.targets = targets
             return load
 
-        monkeypatch.setattr(module, "user_queues", lambda _stage: contextlib.nullcontext(Mock(notes=())))
-        monkeypatch.setattr(module, "plan_load", lambda *_: plan)
-        monkeypatch.setattr(module, "choose_victim", lambda *_: (VICTIM, []))
-        monkeypatch.setattr(module, "declare_test_queue", lambda *_: spill)
-        monkeypatch.setattr(module, "QueueLoad", make_load)
-        monkeypatch.setattr(module, "load_access", MagicMock())
-        monkeypatch.setattr(module.UserBacklog, "_await_recovery", Mock())
+        monkeypatch.setattr(user_backlog, "user_queues", lambda _stage: contextlib.nullcontext(Mock(notes=())))
+        monkeypatch.setattr(user_backlog, "plan_load", lambda *_: plan)
+        monkeypatch.setattr(user_backlog, "choose_victim", lambda *_: (VICTIM, []))
+        monkeypatch.setattr(user_backlog, "declare_test_queue", lambda *_: spill)
+        monkeypatch.setattr(user_backlog, "QueueLoad", make_load)
+        monkeypatch.setattr(user_backlog, "load_access", MagicMock())
+        monkeypatch.setattr(user_backlog.UserBacklog, "_await_recovery", Mock())
 
-        backlog = module.UserBacklog(Mock(agreed_load=agreed, load=None), VICTIM, "a partition")
-        with backlog.at_risk():
+        stage = make_stage(agreed_load=agreed)
+        workload = stage.workload("q")
+        backlog = user_backlog.add_user_backlog(stage, workload, VICTIM, "a partition")
+        with workload.running():
             calls = load.publish.call_args_list
+        assert stage.history is workload.history, "the reports must show the scenario's own workload"
         return backlog, {(call.args[0].queue.name, call.args[1]): call.kwargs["limit"] for call in calls}
 
     return run
@@ -169,10 +168,9 @@ def test_kind_is_represented_by_a_queue_whose_ttl_is_long_enough(load_user_queue
 
 
 def test_on_servers_only_look_alikes_are_loaded():
-    module = importlib.import_module("pytest_rmqha.scenarios.user_queues.declared_queues")
     stage = make_stage(vhost="rmqha.b3", is_disposable=False)
     vhosts = ["shop", "rmqha.b3", "rmqha.b3.ordinary", "rmqha.b3.load", "rmqha.b3.like.shop"]
 
-    is_loadable = module._get_loadable_filter(stage)
+    is_loadable = declared_queues._get_loadable_filter(stage)
 
     assert [vhost for vhost in vhosts if is_loadable({"vhost": vhost})] == ["rmqha.b3.like.shop"]

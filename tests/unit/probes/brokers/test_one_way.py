@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import contextlib
-import importlib
 import math
 import socket
 from collections.abc import Iterator
-from types import ModuleType
 
 import pytest
 
 from pytest_rmqha.base import dialling
-from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.probes.brokers import pauses
 from tests.support.doubles.fakes import FakeClock, World
+
+WATCH_TIME = seconds(6)
 
 
 class Partition:
@@ -53,49 +54,34 @@ def partition(monkeypatch: pytest.MonkeyPatch) -> Iterator[Partition]:
         yield partition
 
 
-@pytest.fixture
-def cuts() -> ModuleType:
-    return importlib.import_module("suites.partitions.cuts")
+def test_unnoticed_cut_has_no_detection_time(partition: Partition) -> None:
+    assert pauses.await_any_pause(partition.cluster, partition.cut_at, seconds(30)) == math.inf
 
 
-@pytest.fixture
-def watch_time(cuts: ModuleType) -> Budget:
-    """Return for how long the scenario watches the brokers after the first pause."""
-    return importlib.import_module("suites.partitions.test_isolated_broker").WATCH_AFTER_FIRST_PAUSE
-
-
-def test_unnoticed_cut_has_no_detection_time(cuts: ModuleType, partition: Partition) -> None:
-    assert cuts.await_any_pause(partition.cluster, partition.cut_at, seconds(30)) == math.inf
-
-
-def test_cut_is_noticed_when_the_first_broker_pauses(cuts: ModuleType, partition: Partition) -> None:
+def test_cut_is_noticed_when_the_first_broker_pauses(partition: Partition) -> None:
     partition.pauses = {"rmq1": (8, 99), "rmq2": (10, 99)}
 
-    detection_time = cuts.await_any_pause(partition.cluster, partition.cut_at, seconds(30))
+    detection_time = pauses.await_any_pause(partition.cluster, partition.cut_at, seconds(30))
 
     assert detection_time == pytest.approx(8, abs=0.3)
 
 
-def test_wait_for_a_pause_outlasts_the_default_tick_time(cuts: ModuleType, partition: Partition) -> None:
+def test_wait_for_a_pause_outlasts_the_default_tick_time(partition: Partition) -> None:
     partition.pauses = {"rmq1": (74, 999)}
 
-    detection_time = cuts.await_any_pause(partition.cluster, partition.cut_at, cuts.detection_budget(60))
+    detection_time = pauses.await_any_pause(partition.cluster, partition.cut_at, pauses.detection_budget(60))
 
     assert detection_time == pytest.approx(74, abs=0.3)
 
 
-def test_brief_pause_of_the_third_broker_is_recorded(
-    cuts: ModuleType, partition: Partition, watch_time: Budget
-) -> None:
+def test_brief_pause_of_the_third_broker_is_recorded(partition: Partition) -> None:
     partition.pauses = {"rmq1": (0, 99), "rmq2": (1, 99), "rmq3": (4, 4.5)}
 
-    assert cuts.watch_paused(partition.cluster, watch_time) == {"rmq1", "rmq2", "rmq3"}
+    assert pauses.watch_paused(partition.cluster, WATCH_TIME) == {"rmq1", "rmq2", "rmq3"}
 
 
-def test_observation_continues_if_only_the_pair_pauses(
-    cuts: ModuleType, partition: Partition, watch_time: Budget
-) -> None:
+def test_observation_continues_if_only_the_pair_pauses(partition: Partition) -> None:
     partition.pauses = {"rmq1": (0, 99), "rmq2": (5, 99)}
 
-    assert cuts.watch_paused(partition.cluster, watch_time) == {"rmq1", "rmq2"}
-    assert partition.elapsed == pytest.approx(watch_time.seconds, abs=0.3)
+    assert pauses.watch_paused(partition.cluster, WATCH_TIME) == {"rmq1", "rmq2"}
+    assert partition.elapsed == pytest.approx(WATCH_TIME.seconds, abs=0.3)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import importlib
 from types import SimpleNamespace
 from typing import Any
 
@@ -11,6 +10,7 @@ import pytest
 
 from pytest_rmqha.base.waiting import matches_in_time
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.probes.brokers import start_alone
 from tests.support.doubles.fakes import FakeClock, World
 
 CLUSTER = frozenset({4369, 25672})
@@ -24,18 +24,17 @@ class Watched:
     """
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
-        self.experiment = importlib.import_module("pytest_rmqha.probes.brokers.start_alone")
         self.clock = FakeClock()
         self.ports: list[tuple[float, frozenset[int] | None]] = [(0, CLUSTER)]
         self.waits = float("inf")
         patch.setattr(
-            self.experiment,
+            start_alone,
             "matches_in_time",
             functools.partial(matches_in_time, clock=self.clock.now, sleep=self.clock.sleep),
         )
-        patch.setattr(self.experiment, "clock", SimpleNamespace(now=self.clock.now))
-        patch.setattr(self.experiment, "listening_ports", lambda _node: self.listens())
-        patch.setattr(self.experiment, "reports_waiting", lambda *_: self.since_start() >= self.waits)
+        patch.setattr(start_alone, "clock", SimpleNamespace(now=self.clock.now))
+        patch.setattr(start_alone, "listening_ports", lambda _node: self.listens())
+        patch.setattr(start_alone, "reports_waiting", lambda *_: self.since_start() >= self.waits)
 
     def since_start(self) -> float:
         return self.clock.at - 100
@@ -47,7 +46,7 @@ class Watched:
         return ports
 
     def __call__(self) -> Any:
-        return self.experiment.watch_excluded(World().nodes[2], 100.0)
+        return start_alone.watch_excluded(World().nodes[2], 100.0)
 
 
 @pytest.fixture
@@ -71,7 +70,7 @@ def test_broker_that_logs_waiting_and_then_serves_is_detected(watched: Watched) 
 def test_silent_broker_is_watched_for_35_s(watched: Watched) -> None:
     observation = watched()
     assert (observation.served, observation.reported, observation.proves_exclusion) == (frozenset(), False, True)
-    assert observation.lasted == watched.experiment.EXCLUDED_FOR
+    assert observation.lasted == start_alone.EXCLUDED_FOR
 
 
 @pytest.mark.parametrize("at", [0, 20, 34])

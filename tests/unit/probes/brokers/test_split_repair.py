@@ -1,6 +1,5 @@
 """A copy that stays split is repaired, so that its queues can be read. The need for that is a failure."""
 
-import importlib
 from unittest.mock import MagicMock
 
 import pytest
@@ -9,6 +8,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.findings.problems import Problem
 from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.probes.brokers import split
 from pytest_rmqha.stack.node import STRATEGY, Node
 from pytest_rmqha.stack.steady import SteadyState
 from tests.support.doubles.fakes import FakeClock, World
@@ -32,7 +32,6 @@ def answer_queries(monkeypatch, strategy, is_healing=lambda _node: "false"):
     ],
 )
 def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, stays_split, is_disposable, expected):
-    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()
     answer_queries(monkeypatch, strategy)
@@ -43,9 +42,9 @@ def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, s
     monkeypatch.setattr(Node, "start", lambda node: restarted.append(node.service))
     stage = make_stage(world, is_disposable=is_disposable)
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: not stays_split)
-    repair = split.SplitRepair(stage)
+    repair = split.SplitRepair.install(stage)
 
-    repair.add_to(cut).heal()
+    repair.stage.chaos.amend(cut).heal()
 
     verdicts = split.check_no_repair(repair.reason, lambda _symptom: None)
     assert cut.heal.called
@@ -57,7 +56,6 @@ def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, s
     ("healing_polls", "reason"), [(2, ""), (9, "autoheal had not finished after 60 s; the run restarted no broker")]
 )
 def test_heal_lasts_until_autoheal_has_ended_even_if_the_cluster_looks_whole(monkeypatch, healing_polls, reason):
-    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()
     answers_of_winner = ["true"] * healing_polls
@@ -67,44 +65,41 @@ def test_heal_lasts_until_autoheal_has_ended_even_if_the_cluster_looks_whole(mon
 
     answer_queries(monkeypatch, "autoheal", is_healing)
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: True)
-    repair = split.SplitRepair(make_stage(world))
+    repair = split.SplitRepair.install(make_stage(world))
 
-    repair.add_to(cut).heal()
+    repair.stage.chaos.amend(cut).heal()
 
     assert not answers_of_winner
     assert repair.reason == reason
 
 
 def test_broker_that_cannot_be_asked_about_autoheal_does_not_count_as_healed(monkeypatch):
-    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     is_healing = MagicMock(side_effect=[ToolFailed("the node is stopping"), "false", "false", "false"])
     answer_queries(monkeypatch, "autoheal", is_healing)
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: True)
-    repair = split.SplitRepair(make_stage(World()))
+    repair = split.SplitRepair.install(make_stage(World()))
 
-    repair.add_to(cut).heal()
+    repair.stage.chaos.amend(cut).heal()
 
     assert is_healing.call_count == 4
     assert not repair.reason
 
 
 def test_lasting_failure_of_the_query_is_not_blamed_on_the_stack(monkeypatch):
-    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     answer_queries(monkeypatch, "autoheal", MagicMock(side_effect=ToolFailed("the engine does not answer")))
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: True)
-    repair = split.SplitRepair(make_stage(World()))
+    repair = split.SplitRepair.install(make_stage(World()))
 
     with pytest.raises(ToolFailed, match="the engine does not answer"):
-        repair.add_to(cut).heal()
+        repair.stage.chaos.amend(cut).heal()
 
     assert not repair.reason
 
 
 @pytest.mark.parametrize("is_healthy", [True, False])
 def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_healthy):
-    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()
     answer_queries(monkeypatch, "ignore")
@@ -113,7 +108,8 @@ def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_hea
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: False)
 
     with stage.clean_up:
-        split.SplitRepair(stage).add_to(cut).heal()
+        split.SplitRepair.install(stage)
+        stage.chaos.amend(cut).heal()
 
     assert stage.is_discarded
     assert stage.is_rebuild_requested is not is_healthy
@@ -130,7 +126,6 @@ def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_hea
     ],
 )
 def test_wait_for_a_rejoin_ends_once_it_cannot_succeed(monkeypatch, strategy, joined_peers, state, ends_early):
-    split = importlib.import_module("pytest_rmqha.probes.brokers.split")
     clock = FakeClock(stride=2)
     clock.install(monkeypatch)
     world = World()
@@ -140,9 +135,24 @@ def test_wait_for_a_rejoin_ends_once_it_cannot_succeed(monkeypatch, strategy, jo
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: False, gone_within=0)
     began = clock.at
 
-    repaired = split.SplitRepair(make_stage(world)).add_to(cut)
+    repaired = split.SplitRepair.install(make_stage(world)).stage.chaos.amend(cut)
     repaired.heal()
 
     assert (clock.at - began < 20) is ends_early
     if ends_early:
         assert repaired.explain_no_recovery()
+
+
+def test_cut_that_the_scenario_injects_is_healed_with_the_repair(monkeypatch):
+    FakeClock(stride=10).install(monkeypatch)
+    answer_queries(monkeypatch, "ignore")
+    stage = make_stage(World())
+    inject = MagicMock()
+    cut = Fault("cut", inject, heal=MagicMock(), in_effect=lambda: inject.called, is_gone=lambda: False, gone_within=0)
+    repair = split.SplitRepair.install(stage)
+
+    with stage.chaos.inject(cut):
+        assert not repair.reason
+
+    assert repair.reason
+    assert not stage.chaos.active

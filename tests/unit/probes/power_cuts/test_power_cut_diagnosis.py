@@ -1,6 +1,5 @@
 """A stack that does not recover from a power cut gets the suspect lines of what was still wrong with it."""
 
-import importlib
 import json
 
 import pytest
@@ -10,6 +9,8 @@ from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.findings.problems import Problem, Symptom
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.queues.plan import make_plan
+from pytest_rmqha.probes.power_cuts.judging import judge_power_cut
+from pytest_rmqha.probes.power_cuts.power_cut import PowerCut
 from pytest_rmqha.workload.history import History
 from tests.support.inputs.definitions import VHOST, export, inventory, policy, queue
 from tests.support.inputs.read_folders import locate_suspects
@@ -27,20 +28,17 @@ MANUAL_SYNC = "definitions.no-automatic-sync"
 @pytest.fixture
 def list_blamed_rules(tmp_path):
     """Return a function that judges a power cut under load on one queue, and gives the rules of its failures."""
-    suite = importlib.import_module("suites.restart.test_power_cut")
     (tmp_path / "definitions.json").write_text(json.dumps(export(*ENTRIES), indent=1))
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
     targets = {target.queue.name: target for target in make_plan(inventory(*ENTRIES)).targets}
 
     def judge(name, **observed):
         fields = {"healthy_after": 1, "is_served": True, **observed}
-        cut = suite.PowerCut(
-            history=History(()), targets={name: targets[name]}, progress=[], published_at_cut={}, **fields
-        )
+        cut = PowerCut(history=History(()), targets={name: targets[name]}, progress=[], published_at_cut={}, **fields)
         stage = make_stage(stated_limits={"boot": 60})
         stub(stage.stack, "suspects", side_effect=lambda symptoms: locate_suspects(tmp_path, symptoms))
         with recording() as verdicts, pytest.raises(InvariantNotUpheld):
-            suite.judge_power_cut(stage, cut)
+            judge_power_cut(stage, cut)
         (failure,) = [verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN]
         return [location.rule for location in failure.locations]
 

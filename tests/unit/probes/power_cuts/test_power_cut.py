@@ -4,7 +4,6 @@ Ten messages a second were published for 10 s before it.
 """
 
 import contextlib
-import importlib
 from dataclasses import replace
 from datetime import date
 
@@ -21,6 +20,10 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.findings.verdict import RECOVERY_POINT, Outcome
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import RecoveryPoint
+from pytest_rmqha.probes.power_cuts.counter_samples import PublishedSoFar
+from pytest_rmqha.probes.power_cuts.loss import check_loss
+from pytest_rmqha.probes.power_cuts.power_cut import PowerCut, PowerCutWatch
+from pytest_rmqha.probes.power_cuts.recovery_points import await_exposure, split_by_recovery_point
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.inputs.definitions import inventory, queue
@@ -48,10 +51,6 @@ class FakeDisks:
 
     def sync(self):
         self.synced_at.append(clock.now())
-
-
-def import_experiment(name):
-    return importlib.import_module(f"pytest_rmqha.probes.power_cuts.{name}")
 
 
 def make_point(seconds, pattern="^log$", vhost=""):
@@ -82,9 +81,8 @@ def run_workload(stage, lost_by_queue):
 
 def observe(stage, **lost_by_queue):
     """Return the observation of a power cut that lost the messages with these numbers."""
-    power_cut = import_experiment("power_cut")
-    progress = [power_cut.PublishedSoFar(10.0 - second, dict.fromkeys(TARGETS, 10 * second)) for second in range(10)]
-    return power_cut.PowerCut(
+    progress = [PublishedSoFar(10.0 - second, dict.fromkeys(TARGETS, 10 * second)) for second in range(10)]
+    return PowerCut(
         history=run_workload(stage, lost_by_queue),
         targets=TARGETS,
         progress=progress,
@@ -101,7 +99,7 @@ def judge_loss(stage, observation):
         recording(accept=lambda verdict: apply_deviations(agreement, ["G20"], verdict, date.min)) as verdicts,
         contextlib.suppress(InvariantNotUpheld, NoVerdict),
     ):
-        judge(*import_experiment("loss").check_loss(stage, observation))
+        judge(*check_loss(stage, observation))
     return verdicts
 
 
@@ -208,7 +206,7 @@ def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(agree
     stage = make_stage_with_disks(make_point(agreed)) if agreed else make_stage_with_disks()
     disks = stage.cluster.nodes[0].get_disks()
 
-    import_experiment("recovery_points").await_exposure(stage, PLAN.targets)
+    await_exposure(stage, PLAN.targets)
 
     assert clock.now() - stage.started == pytest.approx(load_time, abs=0.5)
     assert [moment - stage.started for moment in disks.synced_at] == pytest.approx(sync_times, abs=0.3)
@@ -217,7 +215,7 @@ def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(agree
 def test_queue_with_a_recovery_point_does_not_represent_one_without():
     (kind,) = make_plan(inventory(queue("log", "stream"), queue("ledger", "stream"), queue("trail", "stream"))).kinds
 
-    groups = import_experiment("recovery_points").split_by_recovery_point(make_stage_with_disks(make_point(60)), kind)
+    groups = split_by_recovery_point(make_stage_with_disks(make_point(60)), kind)
 
     names = [sorted(target.queue.name for target in group) for group in groups]
     assert sorted(names) == [["ledger", "trail"], ["log"]]
@@ -252,9 +250,13 @@ def test_unhealthy_queue_is_read_back_if_its_leader_answers(fake_clock, answers)
         api.counts = count
     stage = make_stage_with_disks(world=world)
     targets = make_plan(inventory(queue("orders", "classic"), queue(unhealthy, "classic"))).targets
+    kill = make_broker_kill(world.nodes[1])
+    watch = PowerCutWatch(stage, kill, targets)
 
-    observation = import_experiment("power_cut").cut_power_under_load(stage, make_broker_kill(world.nodes[1]), targets)
+    with watch.publishing(), stage.chaos.inject(kill):
+        watch.observe_outage()
 
+    observation = watch.result
     read = [request["queue"] for request in stage.wire.arguments("consume")]
     assert {problem.queue for problem in observation.problems} == {("shop", unhealthy)}
     assert read == (["orders", unhealthy] if answers else ["orders"])

@@ -37,7 +37,7 @@ def measure(stage: Stage, *, everywhere: bool) -> str:
     with watch.publishing(), stage.chaos.inject(fault):
         watch.observe_outage()
     result = watch.result
-    stage.is_broken_off = stage.chaos.stayed_down = bool(result.problems)
+    stage.lease.is_broken_off = stage.chaos.stayed_down = bool(result.problems)
 
     losses = []
     for stream in result.history.streams:

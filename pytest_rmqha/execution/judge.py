@@ -1,6 +1,6 @@
 """The one judge of safety: decides a scenario's result from how it has ended and from what its lease has found.
 
-Every lease makes the safety checks (``execution.safety``), and leaves those that did not pass in ``stage.safety``. A
+Every lease makes the safety checks (``execution.safety``), and leaves those that did not pass in ``stage.lease``. A
 test, each test that observes a shared experiment, and a lease without pytest all get their result from these rules:
 
 =====================  ===============================  =========================
@@ -210,7 +210,7 @@ def _is_finished_check(error: BaseException | None, stage: Stage) -> bool:
 def _is_experiment_invalid(stage: Stage) -> bool:
     """Return whether the checks prove nothing: a fault missed, events are lacking, or the load fell short."""
     load_fell_short = stage.load and stage.load.problem
-    return bool(stage.chaos.missed or stage.is_timeline_incomplete or load_fell_short)
+    return bool(stage.chaos.missed or stage.lease.is_timeline_incomplete or load_fell_short)
 
 
 def _has_aborted_scenario(failure: BaseException) -> bool:

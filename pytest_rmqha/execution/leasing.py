@@ -40,6 +40,7 @@ from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import LOGS, RECOVERS, Outcome
 from pytest_rmqha.scenarios.diagnosis import add_diagnosis
+from pytest_rmqha.scenarios.lease_state import LeaseState
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.stack.steady import ORDINARY_SUFFIX, VHOST_PREFIX
@@ -68,7 +69,7 @@ def lease(
 ) -> Iterator[Stage]:
     """Lease the stack to one scenario. Raise InvariantNotUpheld if it is not healthy within 60 s afterwards.
 
-    However the scenario ends, the result of the safety checks is left in ``stage.safety``.
+    However the scenario ends, the result of the safety checks is left in ``stage.lease.safety``.
 
     On an interrupt, evidence is saved, faults are healed and the vhost is deleted, as the stack may be kept. Recovery
     is not awaited, so the stack is marked for a rebuild. A second interrupt aborts this clean-up.
@@ -89,7 +90,7 @@ def lease(
         cluster=replace(stack.cluster, vhost=vhost),
         chaos=chaos(),
         started=started,
-        allowed_logs=tuple(allowed_logs),
+        lease=LeaseState(allowed_logs=tuple(allowed_logs)),
         ordinary_clients=_create_ordinary_clients(stack, vhost),
     )
     try:
@@ -133,8 +134,8 @@ def _prepare(stack: ManagedStack, name: str, vhost: str) -> None:
 
 def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseException) -> None:
     """End the lease of a scenario that raised ``error``. Raise only a failure that outweighs it."""
-    stage.is_broken_off = True
-    stage.aborted_by = error
+    stage.lease.is_broken_off = True
+    stage.lease.aborted_by = error
     if isinstance(error, InvariantNotUpheld):
         add_diagnosis(stack, error, stage)
     _save_evidence(stack, stage.name, error if _is_failure(error) else None)
@@ -218,12 +219,12 @@ def _release(stack: ManagedStack, stage: Stage, vhost: str) -> None:
 
 @contextlib.contextmanager
 def _checking_safety(stage: Stage) -> Iterator[None]:
-    """Run the safety checks after the block, however it ends, and store their result in ``stage.safety``."""
+    """Run the safety checks after the block, however it ends, and store their result in ``stage.lease.safety``."""
     try:
         yield
     finally:
-        stage.safety = check_safety(stage)
-        if not stage.is_disposable and any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety):
+        stage.lease.safety = check_safety(stage)
+        if not stage.is_disposable and any(verdict.outcome is Outcome.BROKEN for verdict in stage.lease.safety):
             stage.stack.needs_rebuild = True  # servers cannot be rebuilt, so they get no further fault
 
 
@@ -235,11 +236,11 @@ def _audit(stack: ManagedStack, stage: Stage) -> None:
         began = now()
         failures += _collect_failures(guard.after_heal)
         limit = max(STEADY_AFTER.minus(round(now() - began)), STATISTICS_WITHIN)
-    if not stage.is_discarded:
+    if not stage.lease.is_discarded:
         failures += _collect_failures(lambda: _await_steady(stack, stage, limit))
-    has_recovered = not (failures or stage.is_discarded or stage.is_broken_off or stage.chaos.stayed_down)
+    has_recovered = not (failures or stage.lease.is_discarded or stage.lease.is_broken_off or stage.chaos.stayed_down)
     failures += _collect_failures(lambda: stage.collect_ordinary_clients(has_recovered=has_recovered))
-    stack.needs_rebuild = bool(failures) or stage.is_rebuild_requested
+    stack.needs_rebuild = bool(failures) or stage.lease.is_rebuild_requested
     if guard:
         failures += _collect_failures(guard.after_scenario)
         if failures or stage.chaos.stayed_down:
@@ -294,14 +295,14 @@ def _require_own_recovery(stack: ManagedStack, stage: Stage) -> None:
 
 def _check_watchers(stack: ManagedStack, stage: Stage) -> None:
     if stalled := stack.replace_stalled_watchers():
-        stage.is_timeline_incomplete = True
+        stage.lease.is_timeline_incomplete = True
         raise HarnessError(f"the watcher of {', '.join(stalled)} stopped, so the timeline is incomplete")
-    if stage.is_timeline_incomplete:
+    if stage.lease.is_timeline_incomplete:
         raise HarnessError("a watcher stopped during a shared fault, so the timeline is incomplete")
 
 
 def _audit_logs(stack: ManagedStack, stage: Stage) -> None:
-    allowed = (*stage.allowed_logs, *stage.chaos.allowed_logs)  # a companion has the injector of its lead
+    allowed = (*stage.lease.allowed_logs, *stage.chaos.allowed_logs)  # a companion has the injector of its lead
     messages = stack.unexpected_logs(stage.started, allowed)
     if not messages:
         return
@@ -347,12 +348,12 @@ def _delete_vhost_once(stack: ManagedStack, vhost: str) -> None:
 
 def _await_steady(stack: ManagedStack, stage: Stage, limit: Budget) -> None:
     """Wait for steady state. A known RabbitMQ bug in a log is named in the failure, but does not excuse it."""
-    steady = replace(stack.steady, aborted_vhost=stage.cluster.vhost) if stage.is_broken_off else stack.steady
-    if not stage.judges_classic_queues:
+    steady = replace(stack.steady, aborted_vhost=stage.cluster.vhost) if stage.lease.is_broken_off else stack.steady
+    if not stage.lease.judges_classic_queues:
         steady = replace(steady, with_classic_queues=False)
     if stage.is_companion:
         steady = replace(steady, covers_vhost=lambda vhost: vhost == stage.cluster.vhost)
-    has_already_waited_in_vain = stage.is_broken_off and stage.chaos.stayed_down
+    has_already_waited_in_vain = stage.lease.is_broken_off and stage.chaos.stayed_down
     within = SINGLE_POLL if has_already_waited_in_vain else limit
 
     try:
@@ -371,7 +372,7 @@ def _await_steady(stack: ManagedStack, stage: Stage, limit: Budget) -> None:
             raise
         raise explained from error
 
-    if not stage.judges_classic_queues:
+    if not stage.lease.judges_classic_queues:
         _await_classic_queues(stack, stage, within)
 
 

@@ -141,7 +141,7 @@ def watch_for_overload(
     stage = None
     try:
         with lease as stage:
-            stage.measure_overload = monitor.describe_overload
+            stage.lease.measure_overload = monitor.describe_overload
             yield stage
     except InvariantNotUpheld as error:
         if _may_be_due_to_overload(error, stage):
@@ -164,9 +164,9 @@ def _may_be_due_to_overload(error: InvariantNotUpheld, stage: Stage | None) -> b
 
 
 def _record_overload(stage: Stage, monitor: CpuMonitor) -> None:
-    stage.overload = monitor.describe_overload()
+    stage.lease.overload = monitor.describe_overload()
     if doubt := monitor.describe_clock_doubt():  # as a safety verdict, it makes even a pass undecided
-        stage.safety += (Verdict(Outcome.UNDECIDED, CLOCKS, f"not measured: {doubt}", blames_machine=True),)
+        stage.lease.safety += (Verdict(Outcome.UNDECIDED, CLOCKS, f"not measured: {doubt}", blames_machine=True),)
 
 
 def describe_overload_so_far(stage: Stage) -> str:
@@ -174,7 +174,7 @@ def describe_overload_so_far(stage: Stage) -> str:
 
     After a loss, nothing is excused: an undecided time limit would end the scenario before it reports the loss.
     """
-    return "" if has_lost(stage.histories) else stage.measure_overload()
+    return "" if has_lost(stage.histories) else stage.lease.measure_overload()
 
 
 def has_lost(histories: Iterable[History]) -> bool:

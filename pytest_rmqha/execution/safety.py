@@ -172,7 +172,7 @@ def _may_any_queue_hold(stage: Stage, workload: Workload) -> bool:
 
 
 def _is_loss_expected(stage: Stage, stream: str) -> bool:
-    return any(fnmatchcase(stream, pattern) for pattern in stage.expected_losses)
+    return any(fnmatchcase(stream, pattern) for pattern in stage.lease.expected_losses)
 
 
 def _check_phantoms(history: History) -> Iterator[Verdict]:
@@ -202,7 +202,7 @@ def _check_vip(stage: Stage) -> Iterator[Verdict]:
 
 def _list_expected_splits(stage: Stage) -> Iterator[Window]:
     """Yield the time from each declared fault's injection to the end of its heal."""
-    events = [event for event in stage.events if event.subject in stage.expected_splits]
+    events = [event for event in stage.events if event.subject in stage.lease.expected_splits]
     injections = [event for event in events if event.kind == EventKind.FAULT_INJECTED]
     heals = [event for event in events if event.kind == EventKind.FAULT_HEALED]
     for injection in injections:

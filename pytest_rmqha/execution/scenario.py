@@ -50,7 +50,7 @@ def prepare_stack(stack: ManagedStack, variant: str | None = None, *, is_fresh: 
 def open_stage(
     stack: ManagedStack, settings: Settings, name: str, allowed_logs: Sequence[AllowedLog], *, is_loaded: bool
 ) -> Iterator[Stage]:
-    """Lease the stack and watch for starvation. The caller must give ``stage.safety`` to the ``Judge``."""
+    """Lease the stack and watch for starvation. The caller must give ``stage.lease.safety`` to the ``Judge``."""
     queues = stack.steady.queue_count
     chaos = partial(Chaos, stack.timeline, on_step=allure.step, queue_count=queues)
     if stack.guard:
@@ -99,11 +99,11 @@ class OpenStack:
                 with carry_load(stage, load), recording(describe_overload=partial(describe_overload_so_far, stage)):
                     yield stage
         except BaseException as error:
-            if stage is not None and (failure := Judge().conclude(stage.safety, error).error):
+            if stage is not None and (failure := Judge().conclude(stage.lease.safety, error).error):
                 raise failure from error
             raise
 
-        if failure := Judge().conclude(stage.safety).error:
+        if failure := Judge().conclude(stage.lease.safety).error:
             raise failure
         if stage.load:
             judge_load(stage.load, ())

@@ -47,7 +47,7 @@ def roll_out(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], releas
     results: list[StepResult] = []
     for step in steps:
         result, verdicts = _run_and_check(stage, load, step, release)
-        if stage.report_early(verdicts) and not result.problem:
+        if stage.lease.report_early(verdicts) and not result.problem:
             result = replace(result, problem=find_worst(verdicts).reason.removeprefix(_name_step(step)))
         results.append(result)
         if result.problem:
@@ -63,7 +63,9 @@ def roll_back(
     for step in steps:
         if judges_outages:
             result, verdicts = _run_and_check(stage, load, step, release)
-            stage.report_early([replace(verdict, reason=f"in the rollback, {verdict.reason}") for verdict in verdicts])
+            stage.lease.report_early(
+                [replace(verdict, reason=f"in the rollback, {verdict.reason}") for verdict in verdicts]
+            )
         else:
             result = run_step(stage, load, step, release)
         results.append(result)
@@ -76,10 +78,10 @@ def _run_and_check(
     stage: Stage, load: QueueLoad, step: RolloutStep, release: Release
 ) -> tuple[StepResult, list[Verdict]]:
     check_so_far = partial(_check_so_far, stage, load, step, clock.now())
-    stage.check_interrupted = check_so_far
+    stage.lease.check_interrupted = check_so_far
     result = run_step(stage, load, step, release)
     verdicts = check_so_far(load.workload.read_history())
-    stage.check_interrupted = None
+    stage.lease.check_interrupted = None
     return result, verdicts
 
 
@@ -95,7 +97,7 @@ def _check_so_far(stage: Stage, load: QueueLoad, step: RolloutStep, began: float
 
 def _stop(stage: Stage, results: Sequence[StepResult], name: str) -> Pass:
     stopped = Pass(tuple(results), state=None)
-    stage.report_early([check_healthy(stopped, name)])
+    stage.lease.report_early([check_healthy(stopped, name)])
     return stopped
 
 

@@ -2,14 +2,14 @@
 
 Scenarios take turns on one stack; a turn is a *lease*. Through its ``Stage``, a scenario declares queues, starts
 workloads, injects faults and says what damage it expects. When the lease ends, the harness heals the faults, makes the
-safety checks, and reads the stage's flags to decide whether the stack must be rebuilt.
+safety checks, and reads ``stage.lease`` to decide whether the stack must be rebuilt.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -37,6 +37,7 @@ from pytest_rmqha.scenarios import queues as scenario_queues
 from pytest_rmqha.scenarios.at_risk import record_at_risk
 from pytest_rmqha.scenarios.backlog import LeaderBacklog
 from pytest_rmqha.scenarios.checks import Diagnoser, make_diagnoser
+from pytest_rmqha.scenarios.lease_state import LeaseState
 from pytest_rmqha.scenarios.leased_stack import Guard, LeasedStack, require_disposable
 from pytest_rmqha.scenarios.oracle import Oracle
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
@@ -71,26 +72,11 @@ class Stage(Oracle):
     cluster: Cluster
     chaos: Chaos
     started: float
-    allowed_logs: tuple[AllowedLog, ...] = ()
-    """The log lines that the scenario causes on purpose."""
+    lease: LeaseState = field(default_factory=LeaseState)
     workloads: list[Workload] = field(default_factory=list)
-    is_broken_off: bool = False
-    """Whether the scenario was aborted."""
-    aborted_by: BaseException | None = None
-    """The error or the interrupt that has left the scenario, if any."""
-    is_rebuild_requested: bool = False
-    """Whether the stack is rebuilt after the scenario, even if it is healthy."""
     demonstrates: bool = True
     """Whether demonstrations of unsafe settings run. They do only on the reference configuration."""
     lossy_queues: tuple[LossyQueues, ...] = ()
-    judges_classic_queues: bool = True
-    """If false, a classic queue that does not recover causes a rebuild instead of a failure."""
-    overload: str = ""
-    """Why the machine was too slow for time limits to count, or empty if it was not. Set after the scenario."""
-    measure_overload: Callable[[], str] = str
-    """Returns what ``overload`` would be now, while the scenario runs. The default, ``str()``, reports none."""
-    is_timeline_incomplete: bool = False
-    """Set after the scenario, if a watcher of the VIP or of the balancers' servers had stopped."""
     objectives: Objectives = field(default_factory=Objectives)
     stated_limits: Mapping[str, float] = field(default_factory=dict)
     """The seconds that the marker ``rmq_slo`` has set."""
@@ -104,29 +90,15 @@ class Stage(Oracle):
     """The agreement's load, if it runs beside this experiment."""
     may_mirror: bool = True
     """If false, the stack's policies mirror nothing, and ``series.has_mirrors`` is false for every release series."""
-    expected_losses: dict[str, str] = field(default_factory=dict)
-    """The stream names that were passed to ``expect_loss``, each with its reason."""
-    expected_splits: list[str] = field(default_factory=list)
-    """The titles of the faults that were passed to ``expect_two_holders``."""
-    safety: tuple[Verdict, ...] = ()
-    """After the scenario, these are the lease's safety checks that did not pass."""
     recovery_points: tuple[RecoveryPoint, ...] = ()
     sharing: FaultSharing = field(default_factory=FaultSharing)
     """Through this, an experiment offers its fault to the companion that it has declared."""
     is_companion: bool = False
     """Whether it observes another experiment's fault. It then has its own clients, and answers only for its queues."""
-    is_disturbed: bool = False
-    """Whether ``begin_disturbance`` has been called."""
-    is_discarded: bool = False
-    """Whether ``discard_stack`` has been called."""
     ordinary_clients: OrdinaryClients | None = None
     """The clients without timers that can witness the faults. The marker ``rmq_ordinary_clients`` turns them on."""
     agreed_load: Load | None = None
     """The load that the agreement states, whether or not it runs beside this experiment."""
-    report_early: Callable[[Sequence[Verdict]], bool] = lambda _verdicts: False
-    """Saves the failures among these checks before the experiment ends. Returns whether it should stop."""
-    check_interrupted: Callable[[History], Sequence[Verdict]] | None = None
-    """Makes the checks that are due if the session ends now."""
 
     def __repr__(self) -> str:
         return f"<Stage {self.name}>"
@@ -152,43 +124,43 @@ class Stage(Oracle):
 
     def expect_loss(self, *streams: str, reason: str) -> None:
         """Declare that the scenario loses confirmed messages of these streams on purpose. Names may contain ``*``."""
-        self.expected_losses.update(dict.fromkeys(streams, reason))
+        self.lease.expected_losses.update(dict.fromkeys(streams, reason))
         self.timeline.add(EventKind.NOTE, self.name, f"loss is expected in {', '.join(streams)}: {reason}")
 
     def expect_two_holders(self, during: Fault) -> Fault:
         """Declare that this fault puts the VIP on two hosts, from its injection until it is healed. Return it."""
-        self.expected_splits.append(during.title)
+        self.lease.expected_splits.append(during.title)
         return during
 
     def allow_logs(self, *lines: AllowedLog) -> None:
         """Declare that the scenario causes these log lines on purpose."""
-        self.allowed_logs += lines
+        self.lease.allowed_logs += lines
 
     def tolerate_stopped_mirrors(self) -> None:
         """Declare that the fault can stop a mirrored queue under any configuration.
 
         If the stack mirrors queues, a classic queue that does not recover then causes a rebuild instead of a failure.
         """
-        self.judges_classic_queues = not self.series.has_mirrors
+        self.lease.judges_classic_queues = not self.series.has_mirrors
 
     def begin_disturbance(self) -> None:
         """Declare that a change under test begins which is not a fault. The experiment is never repeated after it."""
-        self.is_disturbed = True
+        self.lease.is_disturbed = True
         self.timeline.add(EventKind.NOTE, self.name, "a change under test begins", begins_disturbance=True)
 
     def request_rebuild(self) -> None:
         """Have the stack rebuilt after this scenario, even if it is healthy then."""
-        self.is_rebuild_requested = True
+        self.lease.is_rebuild_requested = True
 
     def cancel_rebuild(self) -> None:
         """Withdraw ``request_rebuild``. An unhealthy stack is rebuilt all the same."""
-        self.is_rebuild_requested = False
+        self.lease.is_rebuild_requested = False
 
     def discard_stack(self) -> None:
         """Declare that the scenario damages the copy for good. It is rebuilt, and not expected to recover."""
         require_disposable(self.stack.disposable)
         self.request_rebuild()
-        self.is_discarded = True
+        self.lease.is_discarded = True
 
     def report_no_recovery(self) -> None:
         """Tell the lease that the scenario has waited in vain for the stack to recover. The stack is not reused."""
@@ -197,7 +169,7 @@ class Stage(Oracle):
     def abandon_stack(self) -> None:
         """Report no recovery and mark the scenario as aborted, so that the lease does not wait for the stack again."""
         self.report_no_recovery()
-        self.is_broken_off = True
+        self.lease.is_broken_off = True
 
     @property
     def balancers(self) -> tuple[Balancer, ...]:

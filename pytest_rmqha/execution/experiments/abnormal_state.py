@@ -203,7 +203,7 @@ def _describe_single_copies(events: Sequence[Event]) -> list[str]:
 
 def _describe_data_in_memory(stage: Stage) -> list[str]:
     """After a loss that was not allowed, name the brokers of a copy that keep data on a file system in memory."""
-    is_unsafe = any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
+    is_unsafe = any(verdict.outcome is Outcome.BROKEN for verdict in stage.lease.safety)
     if not (stage.is_disposable and is_unsafe and has_lost(stage.histories)):
         return []
 

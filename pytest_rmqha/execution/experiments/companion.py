@@ -156,8 +156,8 @@ class CompanionRun(FaultSharing):
     def _report(self, stage: Stage, *, is_finished: bool) -> None:
         if stage.stack.needs_rebuild:
             self._lead.request_rebuild()
-        if stage.is_timeline_incomplete:  # its audit has replaced the watcher, so the lead's would find nothing
-            self._lead.is_timeline_incomplete = True
+        if stage.lease.is_timeline_incomplete:  # its audit has replaced the watcher, so the lead's would find nothing
+            self._lead.lease.is_timeline_incomplete = True
         if isinstance(self._error, Withdrawn) and not may_be_unsafe(stage):
             stage.timeline.add(EventKind.NOTE, stage.name, f"runs alone later: {self._error}")
         else:

@@ -68,7 +68,7 @@ class Observed:
         events = tuple(event for event in stage.timeline.between(0, ended) if not _begins_companion(event, stage))
 
         # An aborted experiment may have left messages in its queues, but that must not excuse a failed safety check.
-        has_failed_safety_check = any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
+        has_failed_safety_check = any(verdict.outcome is Outcome.BROKEN for verdict in stage.lease.safety)
         if is_over or has_failed_safety_check:
             histories = tuple(stage.histories)
         else:
@@ -88,12 +88,12 @@ class Observed:
             began=stage.started,
             ended=ended,
             earlier=histories[:-1],
-            overload=stage.overload,
+            overload=stage.lease.overload,
             load=stage.load,
-            safety=stage.safety,
+            safety=stage.lease.safety,
             abnormal_state=describe_abnormal_state(stage, events),
             ordinary=ordinary,
-            expected_losses=dict(stage.expected_losses),
+            expected_losses=dict(stage.lease.expected_losses),
         )
 
     @property

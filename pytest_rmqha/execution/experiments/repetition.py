@@ -36,7 +36,7 @@ def _follow_chain(error: BaseException | None) -> Iterator[BaseException]:
 
 def is_undisturbed(stage: Stage) -> bool:
     """Return whether no fault has begun on the stage, no broker has gone down, and no message can be lost."""
-    if stage.chaos.has_begun or stage.is_disturbed or may_be_unsafe(stage):
+    if stage.chaos.has_begun or stage.lease.is_disturbed or may_be_unsafe(stage):
         return False
     # A test can also stop a broker without the injector.
     return not any(event.kind == EventKind.PEER and event.text == "down" for event in stage.events)
@@ -49,4 +49,4 @@ def may_be_unsafe(stage: Stage) -> bool:
             streams = batch.history.streams if batch.history else ()
             if any(stream.queue in batch.swept and stream.unseen.count() for stream in streams):
                 return True
-    return any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
+    return any(verdict.outcome is Outcome.BROKEN for verdict in stage.lease.safety)

@@ -111,7 +111,7 @@ def end_lease_if_uncalled(request: pytest.FixtureRequest, leased: contextlib.Abs
     if CALL_ENDS_LEASE in request.node.stash:
         return
     stop = request.config.stash.get(CLEAN_STOP, None)
-    request.node.stash[STAGE].is_broken_off = True
+    request.node.stash[STAGE].lease.is_broken_off = True
     if stop is not None and stop.signal_count:
         # An interrupted lease does not wait for the stack to recover.
         leased.__exit__(KeyboardInterrupt, KeyboardInterrupt("the session ends"), None)
@@ -152,7 +152,7 @@ def _conclude(item: pytest.Item, error: BaseException | None) -> None:
 
 def _list_safety_verdicts(item: pytest.Item) -> list[Verdict]:
     """Return the safety checks that did not pass, in the test's own lease or in the experiments that it observes."""
-    own = item.stash[STAGE].safety if STAGE in item.stash else ()
+    own = item.stash[STAGE].lease.safety if STAGE in item.stash else ()
     return [*own, *item.stash.get(OBSERVED_SAFETY, ())]
 
 
@@ -163,7 +163,7 @@ def _save_what_was_seen(item: pytest.Item, interrupt: BaseException) -> None:
     safety: list[Verdict] = []
     if marks.safety_checks:
         safety = [*_list_safety_verdicts(item), *item.stash.get(ORDINARY_VERDICTS, ())]
-        safety += stage.safety if stage else ()
+        safety += stage.lease.safety if stage else ()
     if is_scenario(item) and marks.kind == PROMISE:
         save_interrupted(item, stage, interrupt, safety)
     else:

@@ -380,7 +380,7 @@ def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_load
     marks = item.stash[MARKS]
     with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=is_loaded) as stage:
         item.stash[LATEST_STAGE] = stage
-        stage.report_early = partial(report_early, item, stage)
+        stage.lease.report_early = partial(report_early, item, stage)
         _apply_agreement(config, stage)
         stage.stated_limits = marks.budgets
         stage.lossy_queues += find_unjudged_queues(stack.configuration, stack.series)

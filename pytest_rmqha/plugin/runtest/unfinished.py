@@ -39,7 +39,7 @@ def report_early(item: pytest.Item, stage: Stage, verdicts: Sequence[Verdict]) -
     missed = _select_failures(verdicts)
     if not missed:
         return False
-    failures = _excuse_overload(missed, stage.measure_overload())
+    failures = _excuse_overload(missed, stage.lease.measure_overload())
     if not failures:
         return any(verdict.unit == "s" and not verdict.measure for verdict in missed)  # only ended waits have a measure
     record = save_failures(item, failures)
@@ -64,12 +64,14 @@ def save_interrupted(
         save_failures(item, verdicts)
         return
 
-    if stage.check_interrupted and stage.history:
+    if stage.lease.check_interrupted and stage.history:
         with warn_on_error("judge the interrupted experiment"):
-            verdicts += _excuse_overload(_select_failures(stage.check_interrupted(stage.history)), stage.overload)
+            verdicts += _excuse_overload(
+                _select_failures(stage.lease.check_interrupted(stage.history)), stage.lease.overload
+            )
 
-    failure = _find_failure(stage.aborted_by) or _find_failure(interrupt)
-    may_be_ours = bool(stage.overload or item.config.stash[RUN].facts.get("missing_parts"))
+    failure = _find_failure(stage.lease.aborted_by) or _find_failure(interrupt)
+    may_be_ours = bool(stage.lease.overload or item.config.stash[RUN].facts.get("missing_parts"))
     if failure is not None and not may_be_ours:
         add_further_error(failure, UNCHECKED_REST, NoVerdict(SESSION_ENDED))
         save_failures(item, verdicts, failure)

@@ -47,7 +47,7 @@ def recovering_queues(stage: Stage) -> Iterator[None]:
 
 
 def _await_queues(stage: Stage) -> None:
-    steady = replace(stage.stack.steady, with_classic_queues=stage.judges_classic_queues)
+    steady = replace(stage.stack.steady, with_classic_queues=stage.lease.judges_classic_queues)
     if stage.is_companion:
         steady = replace(steady, covers_vhost=lambda vhost: vhost == stage.cluster.vhost)
 

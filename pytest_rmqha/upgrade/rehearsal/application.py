@@ -86,7 +86,7 @@ class WatchedApplication:
             record.verdicts += [self._blame(verdict) for verdict in verdicts]
         elif refusal := self._read_last_refusal():
             self._add_finding(record, failures[0], f"a broker refused its {refusal}")
-        elif self._stage.measure_overload():  # it may only be slow, which leaves the verdicts undecided
+        elif self._stage.lease.measure_overload():  # it may only be slow, which leaves the verdicts undecided
             record.verdicts += verdicts
         else:
             self._add_finding(record, failures[0], "; ".join(failures[0].findings))

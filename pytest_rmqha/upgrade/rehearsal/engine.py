@@ -205,7 +205,7 @@ def _record_error(stage: Stage, rehearsal: Rehearsal, error: DiagnosedError) -> 
     record = rehearsal.current
     if record is None or not isinstance(error, InvariantNotUpheld):
         rehearsal.error = error
-    elif is_timeout(error) and (overload := stage.measure_overload()):
+    elif is_timeout(error) and (overload := stage.lease.measure_overload()):
         rehearsal.error = NoVerdict(explain_overload(overload, summarise(error)))
     else:
         add_diagnosis(stage.stack, error, stage)

@@ -230,7 +230,7 @@ class Procedure:
         # A refusal compares the copy with itself, and a question may not suit this version. Neither blames the stack.
         if code in (REFUSED, NO_ANSWER) or code < 0:
             raise NoVerdict(message)
-        if code == TIMED_OUT and (overload := self.stage.measure_overload()):
+        if code == TIMED_OUT and (overload := self.stage.lease.measure_overload()):
             raise NoVerdict(explain_overload(overload, message))
         raise InvariantNotUpheld(message)
 

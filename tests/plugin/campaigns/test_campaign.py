@@ -97,10 +97,10 @@ def test_a_clean_campaign_succeeds_but_does_not_sign_off_the_stack(run, pytester
         ("episode.verdicts += [LATE, LOSS]", (), "failed", 4, "check: nothing_confirmed_is_lost"),
         ("episode.verdicts.append(LOSS)", ("-x",), "failed", 2, "check: nothing_confirmed_is_lost"),
         ("raise InvariantNotUpheld('not healthy')", (), "failed", 4, "check: the_stack_recovers"),
-        ("stage.safety = (LOSS,); raise FaultNotInjected('no effect')", (), "failed", 4, "check: nothing_conf"),
+        ("stage.lease.safety = (LOSS,); raise FaultNotInjected('no effect')", (), "failed", 4, "check: nothing_conf"),
         ("raise FaultNotInjected('no effect')", (), "undecided", 4, "# no effect"),
-        ("stage.overload = 'starved'; episode.verdicts.append(LATE)", (), "undecided", 4, "# starved"),
-        ("stage.overload = 'starved'; episode.verdicts.append(LOSS)", (), "failed", 4, "check: nothing_conf"),
+        ("stage.lease.overload = 'starved'; episode.verdicts.append(LATE)", (), "undecided", 4, "# starved"),
+        ("stage.lease.overload = 'starved'; episode.verdicts.append(LOSS)", (), "failed", 4, "check: nothing_conf"),
     ],
 )
 def test_one_bad_episode_decides_the_campaign_and_is_saved(run, behaviour, options, outcome, episodes, check):

@@ -136,7 +136,9 @@ def test_unreadable_deployed_files_leave_the_losses_unknown(rmqha, propose, tmp_
 def show_on_broker(subject):
     """Return the variables with which the suite's scenario reports a loss."""
     loss = f"Loss(subject=ON_BROKER + {subject!r}, text='The broker drops a key')"
-    imports = "from pytest_rmqha.testing.files import ON_BROKER, Loss; from pytest_rmqha.testing.run import add_losses"
+    imports = (
+        "from pytest_rmqha.model.findings.loss import ON_BROKER, Loss; from pytest_rmqha.testing.run import add_losses"
+    )
     return {"PLANTED": f"{imports}; add_losses(request.node, [{loss}])"}
 
 

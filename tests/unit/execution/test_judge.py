@@ -123,7 +123,7 @@ def test_failed_check_aborts_the_lease_only_if_no_check_follows(leased, judge, i
 
     ending = judge.end_lease(lease, stage, error)
 
-    assert (ending.worst, ending.is_over, stage.is_broken_off) == (error, is_over, not is_over)
+    assert (ending.worst, ending.is_over, stage.lease.is_broken_off) == (error, is_over, not is_over)
 
 
 def test_failed_audit_is_reported_before_a_failed_check(leased):
@@ -142,7 +142,7 @@ def test_checks_are_void_if_a_fault_has_missed(leased):
 
     ending = MARKED.end_lease(lease, stage, fail_a_check())
 
-    assert (ending.are_checks_void, type(ending.worst), stage.is_disturbed) == (True, NoVerdict, True)
+    assert (ending.are_checks_void, type(ending.worst), stage.lease.is_disturbed) == (True, NoVerdict, True)
 
 
 def test_interrupt_ends_the_lease_and_is_raised(leased):
@@ -151,4 +151,4 @@ def test_interrupt_ends_the_lease_and_is_raised(leased):
     with pytest.raises(KeyboardInterrupt):
         MARKED.end_lease(lease, stage, KeyboardInterrupt())
 
-    assert stage.is_broken_off and stage.stack.needs_rebuild
+    assert stage.lease.is_broken_off and stage.stack.needs_rebuild

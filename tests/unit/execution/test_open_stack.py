@@ -32,7 +32,7 @@ def test_a_sound_scenario_passes(stack):
     with stack.lease("sound") as stage:
         publish(stage)
 
-    assert (stage.safety, stack.managed.needs_rebuild) == ((), False)
+    assert (stage.lease.safety, stack.managed.needs_rebuild) == ((), False)
 
 
 @pytest.mark.parametrize("error", [None, NoVerdict("precondition"), ToolFailed("tool"), AssertionError("own")])

@@ -15,6 +15,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution import overload
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.scenarios.lease_state import LeaseState
 from pytest_rmqha.workload.history import History, Stream
 
 
@@ -59,7 +60,9 @@ def test_busy_machine_does_not_count_as_starved(monkeypatch, queues, busy, waiti
 )
 def test_only_a_timeout_without_loss_is_blamed_on_the_machine(monkeypatch, waiting, timed_out, lost, error):
     measure(monkeypatch, 99, waiting)
-    stage = SimpleNamespace(histories=[History((Stream("p", "q", lost, confirmed=Bitmap.first(lost)),))])
+    stage = SimpleNamespace(
+        histories=[History((Stream("p", "q", lost, confirmed=Bitmap.first(lost)),))], lease=LeaseState()
+    )
     failure = InvariantNotUpheld("not healthy")
     failure.locations = (Location("rabbitmq.conf", 3, "x"),)
 

@@ -47,7 +47,7 @@ def run(stack, scenario):
         lease(stack, "x", lambda: Chaos(stack.timeline)) as stage,
     ):
         scenario(stage)
-    return [(verdict.checker, verdict.outcome) for verdict in stage.safety]
+    return [(verdict.checker, verdict.outcome) for verdict in stage.lease.safety]
 
 
 def test_a_sound_history_passes(stack):

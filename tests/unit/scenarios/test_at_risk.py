@@ -66,7 +66,7 @@ def run(stack, target, *, waiting=7, during_injection=0, lost=0, is_required=Tru
 
 
 def list_outcomes(stage):
-    return [(verdict.checker, verdict.outcome) for verdict in stage.safety]
+    return [(verdict.checker, verdict.outcome) for verdict in stage.lease.safety]
 
 
 @pytest.mark.parametrize("target", ["rmq1", "lb1"])
@@ -74,7 +74,7 @@ def test_messages_that_wait_when_the_leader_or_the_entry_point_is_struck_are_at_
     stage = run(stack, target, during_injection=2)
 
     assert measure(Observed.of(stage, None, None)).at_risk == 7
-    assert not stage.safety
+    assert not stage.lease.safety
 
 
 def test_messages_that_are_confirmed_while_the_brokers_stop_in_turn_are_at_risk(stack):
@@ -107,7 +107,7 @@ def test_count_that_cannot_be_read_is_undecided(stack):
 
 
 def test_scenario_that_does_not_ask_for_messages_at_risk_keeps_its_result(stack):
-    assert not run(stack, "rmq1", waiting=0, is_required=False).safety
+    assert not run(stack, "rmq1", waiting=0, is_required=False).lease.safety
 
 
 def test_held_messages_are_at_risk_until_they_are_acknowledged_and_unconfirmed_ones_never():

@@ -435,7 +435,7 @@ def test_broker_crash_fails_the_scenario_despite_recovery(stack: FakeStack) -> N
 
     allowed = (AllowedLog(re.compile("ended with 1"), "it is what the scenario is about"),)
     with lease(stack, "t", lambda: Chaos(stack.timeline), allowed) as stage:
-        assert stage.allowed_logs == allowed
+        assert stage.lease.allowed_logs == allowed
 
 
 def test_only_a_stack_left_unsteady_needs_a_rebuild(world: World, stack: FakeStack) -> None:
@@ -643,7 +643,7 @@ def test_audit_that_finds_a_failed_recovery_again_has_its_suspects(world: World,
 @pytest.mark.parametrize(("kind", "is_judged"), [("classic", False), ("quorum", True)])
 def test_a_scenario_about_quorum_queues_leaves_a_stopped_classic_queue_to_a_rebuild(world, stack, kind, is_judged):
     with pytest.raises(InvariantNotUpheld) if is_judged else contextlib.nullcontext(), open_lease(stack) as stage:
-        stage.judges_classic_queues = False
+        stage.lease.judges_classic_queues = False
         world.has_queue("idle", type=kind, state="stopped")
 
     assert stack.needs_rebuild

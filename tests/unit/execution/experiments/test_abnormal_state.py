@@ -15,6 +15,7 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.execution.experiments.abnormal_state import describe_abnormal_state, find_single_copies
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.scenarios.lease_state import LeaseState
 from pytest_rmqha.stack.balancers import Balancer
 
 HEADER = "# pxname,svname,status,last_chk,check_desc,addr\n"
@@ -38,7 +39,7 @@ def stage():
     cluster = SimpleNamespace(nodes=[make_node(number) for number in (1, 2, 3)])
     balancers = [make_balancer("edge1", "198.18.2.9"), make_balancer("edge2", "198.18.2.3")]
     stack = Mock(cluster=cluster, balancers=balancers)
-    return Mock(stack=stack, cluster=cluster, timeline=Timeline(), started=0.0, safety=(), histories=[])
+    return Mock(stack=stack, cluster=cluster, timeline=Timeline(), started=0.0, lease=LeaseState(), histories=[])
 
 
 def describe(stage):
@@ -148,7 +149,7 @@ def test_many_queues_are_counted(stage):
 
 def lose_messages(stage):
     stage.histories = [Mock(streams=[Mock()])]
-    stage.safety = (Verdict(Outcome.BROKEN, "no_loss", "messages were lost"),)
+    stage.lease.safety = (Verdict(Outcome.BROKEN, "no_loss", "messages were lost"),)
 
 
 def test_loss_names_the_folders_in_memory_of_brokers_that_answer(stage):
@@ -160,7 +161,7 @@ def test_loss_names_the_folders_in_memory_of_brokers_that_answer(stage):
 
 def test_no_broker_is_queried_after_an_allowed_loss(stage):
     lose_messages(stage)
-    stage.safety = ()
+    stage.lease.safety = ()
 
     assert describe(stage) == ()
     stage.cluster.nodes[0].evaluate.assert_not_called()

@@ -184,7 +184,7 @@ def test_loss_of_the_companion_is_attributed_only_to_it(pair, omit):
 
     (observed,) = pair.recorded
     assert [verdict.outcome for verdict in observed.safety] == [Outcome.BROKEN]
-    assert not lead.safety
+    assert not lead.lease.safety
 
 
 def test_loss_of_the_lead_is_not_attributed_to_the_companion(pair):
@@ -192,7 +192,7 @@ def test_loss_of_the_lead_is_not_attributed_to_the_companion(pair):
         publish(lead, lost=10)
         pair.strike(lead)
 
-    assert [verdict.outcome for verdict in lead.safety] == [Outcome.BROKEN]
+    assert [verdict.outcome for verdict in lead.lease.safety] == [Outcome.BROKEN]
     assert not pair.recorded[0].safety
 
 

@@ -14,6 +14,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.execution import overload
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.plugin.parallel import sizing
+from tests.support.stages import make_stage
 
 
 @pytest.fixture
@@ -52,11 +53,11 @@ def test_clock_step_during_a_lease_leaves_it_undecided(engine, before, during, e
     read()
     offsets.append(before)
 
-    with overload.watch_for_overload(nullcontext(SimpleNamespace(safety=())), 2) as stage:
+    with overload.watch_for_overload(nullcontext(make_stage()), 2) as stage:
         offsets.append(during)
 
-    assert [verdict.outcome for verdict in stage.safety] == expected
-    assert ("stepped" in stage.overload) == bool(during)
+    assert [verdict.outcome for verdict in stage.lease.safety] == expected
+    assert ("stepped" in stage.lease.overload) == bool(during)
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.plugin.runtest.judgement import CALL_ENDS_LEASE, STAGE, end_lease_if_uncalled
 from tests.support.doubles.fakes import FakeStack, World
+from tests.support.stages import make_stage
 
 
 class FakeLease:
@@ -29,7 +30,7 @@ def make_request(signals: int | None) -> Any:
         stash[CLEAN_STOP] = CleanStop()
         stash[CLEAN_STOP].signal_count = signals
     node = SimpleNamespace(stash=pytest.Stash())
-    node.stash[STAGE] = SimpleNamespace(is_broken_off=False)
+    node.stash[STAGE] = make_stage()
     return SimpleNamespace(node=node, config=SimpleNamespace(stash=stash))
 
 
@@ -38,7 +39,7 @@ def test_lease_ends_normally_if_another_fixture_fails(signals: int | None) -> No
     request, leased = make_request(signals), FakeLease()
     end_lease_if_uncalled(request, leased)
     assert leased.exits == [(None, None)]
-    assert request.node.stash[STAGE].is_broken_off
+    assert request.node.stash[STAGE].lease.is_broken_off
 
 
 def test_session_end_releases_the_lease_like_an_interrupt() -> None:

@@ -111,8 +111,8 @@ def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_hea
         split.SplitRepair.install(stage)
         stage.chaos.amend(cut).heal()
 
-    assert stage.is_discarded
-    assert stage.is_rebuild_requested is not is_healthy
+    assert stage.lease.is_discarded
+    assert stage.lease.is_rebuild_requested is not is_healthy
 
 
 @pytest.mark.parametrize(

@@ -173,8 +173,8 @@ def test_queue_that_need_not_deliver_is_listed_as_untested(limit):
 def test_dead_letter_that_no_purge_removes_has_the_stack_rebuilt():
     holding = queue("orders", dead_letter_exchange="dlx", dead_letter_routing_key="paid", **AT_LEAST_ONCE)
 
-    assert follow(*DEAD, holding, fate=DeadLetter(True)).stage.is_rebuild_requested
-    assert not follow(*DEAD, holding).stage.is_rebuild_requested
+    assert follow(*DEAD, holding, fate=DeadLetter(True)).stage.lease.is_rebuild_requested
+    assert not follow(*DEAD, holding).stage.lease.is_rebuild_requested
 
 
 def list_outcomes(result):
@@ -199,7 +199,7 @@ def test_broken_route_fails_even_if_no_message_can_be_rejected(name, rule, argum
     assert {location.rule for location in verdict.locations} == {rule}
     assert ("amq.default" in verdict.reason) == (name == "amq.default")
     assert not verdict.depends_on_timing
-    assert not result.stage.is_rebuild_requested
+    assert not result.stage.lease.is_rebuild_requested
 
 
 def test_reserved_exchange_fails_for_a_queue_that_the_run_has_made_up():

@@ -208,7 +208,7 @@ def test_stale_entry_is_not_left_to_the_next_scenario(served):
 
     run_split_brain(split)
 
-    assert split.stage.is_rebuild_requested is not served
+    assert split.stage.lease.is_rebuild_requested is not served
 
 
 @pytest.mark.parametrize(

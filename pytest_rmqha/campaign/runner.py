@@ -18,7 +18,7 @@ from pytest_rmqha.campaign.schedule import Schedule
 from pytest_rmqha.campaign.schedule_under_load import run_episode
 from pytest_rmqha.campaign.shrink import shrink
 from pytest_rmqha.model.findings.notes import format_count
-from pytest_rmqha.testing.run import Reduction
+from pytest_rmqha.results.model import Reduction
 
 ATTEMPTS = 3  # replays in which a failure may recur before there is nothing to shrink
 

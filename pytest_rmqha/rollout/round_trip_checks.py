@@ -9,6 +9,7 @@ import pytest
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import CONDITION, NOT_TESTED, TESTED, Note, format_count, format_list
 from pytest_rmqha.model.findings.verdict import Verdict
+from pytest_rmqha.plugin.runtest.notes import add_runbook
 from pytest_rmqha.results.runbook import RETIRED_REMAINS, RunbookStep
 from pytest_rmqha.rollout.applying import StepResult
 from pytest_rmqha.rollout.comparison import StateComparison
@@ -19,7 +20,6 @@ from pytest_rmqha.rollout.step_checks import PROBLEMS_SHOWN, add_client_costs, f
 from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.rollout.timers import MAX_HOLD
 from pytest_rmqha.scenarios.checks import check
-from pytest_rmqha.testing.run import add_runbook
 
 BY_HAND = "An import neither deletes anything nor alters an existing queue or exchange, so this needs a step by hand"
 

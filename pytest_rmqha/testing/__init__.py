@@ -15,7 +15,6 @@ from pytest_rmqha.checkers.availability.availability import (
     measure_stall_after,
     new_connections_are_served_within,
     publishing_stalls_for_at_most,
-    quiet_clients_are_served_within,
 )
 from pytest_rmqha.checkers.availability.vip import TRANSITION as VIP_TRANSITION
 from pytest_rmqha.checkers.availability.vip import one_holder_outside_transitions
@@ -104,7 +103,6 @@ from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.scenarios.checks import (
     Count,
     Diagnoser,
-    attach_diagnosis,
     blame,
     check,
     check_time,
@@ -114,7 +112,6 @@ from pytest_rmqha.scenarios.checks import (
     makes_progress,
     mark_time_limit,
     rule_out,
-    skip_diagnosis,
 )
 from pytest_rmqha.scenarios.experiment import Companion, experiment, observes
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
@@ -125,7 +122,6 @@ from pytest_rmqha.scenarios.lookups import (
     find_last_event,
     find_stream,
     list_client_events,
-    list_events,
     read_end_time,
 )
 from pytest_rmqha.scenarios.oracle import (
@@ -240,7 +236,6 @@ __all__ = [
     "Workload",
     "another_cookie",
     "app_stopped",
-    "attach_diagnosis",
     "await_match",
     "balancer_host_killed",
     "blame",
@@ -298,7 +293,6 @@ __all__ = [
     "killed_whole",
     "left_by_reset",
     "list_client_events",
-    "list_events",
     "loss_is_seen",
     "makes_progress",
     "mark_time_limit",
@@ -321,7 +315,6 @@ __all__ = [
     "proxy_killed",
     "proxy_stopped",
     "publishing_stalls_for_at_most",
-    "quiet_clients_are_served_within",
     "read_end_time",
     "rebalanced",
     "rebooted",
@@ -334,7 +327,6 @@ __all__ = [
     "running_by_itself",
     "scenario",
     "seconds",
-    "skip_diagnosis",
     "slowed",
     "start_in_order",
     "stopped",

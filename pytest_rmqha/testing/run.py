@@ -14,7 +14,6 @@ import pytest
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.execution.scenario import AFTER_REPAIR
 from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Verdict
@@ -28,15 +27,14 @@ from pytest_rmqha.plugin.runtest import inapplicable
 from pytest_rmqha.plugin.runtest.notes import (
     add_losses,
     add_run_notes,
-    add_runbook,
-    describe_repetition,
 )
 from pytest_rmqha.plugin.stash import INPUTS, PLAN, SETTINGS, TOPOLOGY
-from pytest_rmqha.results.model import Reduction
 from pytest_rmqha.rules.capacity.stack import ClientLimits
 from pytest_rmqha.rules.changes.revision import Revision
 from pytest_rmqha.scenarios.catalogue import SHIPPED, rank_subject
 from pytest_rmqha.settings.settings import Settings
+
+__all__ = ["Run", "add_losses", "deselect", "has_shipped_id", "is_known_to_run", "rank_subject"]
 
 
 @dataclass(frozen=True)

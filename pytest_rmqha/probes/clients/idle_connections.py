@@ -30,12 +30,14 @@ from pytest_rmqha.checkers.availability.patience import (
     silent_client_is_noticed,
 )
 from pytest_rmqha.errors import HarnessError, NoAnswer
+from pytest_rmqha.execution.scenario import AFTER_REPAIR
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import SILENT_CLIENT
+from pytest_rmqha.plugin.runtest.notes import describe_repetition
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.stack.dead_ends import keep_silent_sessions
-from pytest_rmqha.testing.run import AFTER_REPAIR, Run, describe_repetition
+from pytest_rmqha.testing.run import Run
 
 IDLE_FOR = seconds(90)
 RUNNING_CLIENTS: pytest.StashKey[IdleClients] = pytest.StashKey()

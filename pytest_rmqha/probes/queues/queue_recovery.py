@@ -10,11 +10,10 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import await_match, seconds, with_grace
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld
-from pytest_rmqha.model.objectives import COLD_START
+from pytest_rmqha.model.objectives import COLD_START, Objectives
 from pytest_rmqha.model.queues.size import extend_for_queues
 from pytest_rmqha.scenarios.lookups import list_events
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.testing.run import Objectives
 from pytest_rmqha.workload.outstanding import QUEUE_DELETED
 from pytest_rmqha.workload.workload import Workload
 

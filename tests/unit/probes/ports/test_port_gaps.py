@@ -21,7 +21,8 @@ from pytest_rmqha.probes.ports.open_endpoints import EndpointFindings, GuestLogi
 from pytest_rmqha.probes.ports.plugin_ports import PluginPort
 from pytest_rmqha.probes.ports.port_gaps import find_management_gaps
 from pytest_rmqha.probes.ports.port_survey import PortSurvey
-from pytest_rmqha.testing import seconds, skip_diagnosis
+from pytest_rmqha.scenarios.checks import skip_diagnosis
+from pytest_rmqha.testing import seconds
 from suites.balancers import test_monitoring
 from suites.general import entry_ports, test_entry_ports, test_healthy_stack
 from suites.membership import test_members_and_metadata

@@ -8,8 +8,9 @@ import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.probes.clients import connection_sample
+from pytest_rmqha.scenarios.checks import skip_diagnosis
 from pytest_rmqha.scenarios.clients import choose_sample_size
-from pytest_rmqha.testing import judge, skip_diagnosis
+from pytest_rmqha.testing import judge
 from suites.general import spare_brokers
 from suites.general.test_healthy_stack import check_spare_brokers
 from tests.support.doubles.fakes import World

@@ -45,11 +45,11 @@ class LeaderBacklog:
             self._fill()
             self._start_clients()
             yield
+            self._stop_clients()
         except Exception:  # any error is raised again, once the queues have consumers
             with contextlib.suppress(Exception):  # what is missing can then still be told from what is queued
                 self._start_readers()
             raise
-        self._stop_clients()
         self._start_readers()
 
     def await_further_messages(self, count: int, within: Budget) -> bool:

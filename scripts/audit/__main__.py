@@ -21,7 +21,7 @@ from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 
 WEEKLY = "--rmq-profile=weekly"
 NEWEST = "--rmq-version=4.3"
-SHARING = "--rmq-scenario=G4,G5,G12,N5,C9,V11,K1,K12,G20,B7"
+SHARING = "--rmq-scenario=G4,G5,G12,N1,N5,C9,V11,K1,K12,G20,B7"
 """The promises that share a fault, which they do only in the gate."""
 ENTRY_POINT = "--rmq-scenario=G22,G23,G24"
 """G22 and G24 do not apply to the reference. Neither publishes, so the pass ``drop`` needs G23 to prove anything."""

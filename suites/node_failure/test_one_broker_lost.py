@@ -9,6 +9,7 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_rmqha.probes.balancers.detection import check_misrouted, omit_attempts_routed_to_victim
+from pytest_rmqha.probes.balancers.marked_down import await_victim_marked_down
 from pytest_rmqha.probes.balancers.reaction import await_lasting_service
 from pytest_rmqha.probes.events import find_injection_time, require_graceful_stops
 from pytest_rmqha.probes.queues import unreplicated_queues as plain
@@ -76,7 +77,7 @@ EARLIEST_DETECTION = 0.75  # a silent peer is detected after 0.75 to 1.25 times 
     traits=["dead_broker", "kills_broker"],
     requires=["quorum"],
     on_servers=True,
-    seconds=20,
+    seconds=18,
     faults=[killed],
     under_load=True,
 )
@@ -84,20 +85,19 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
     """The node that leads a mirrored and a quorum queue gets SIGKILL under load. Other nodes must take both over."""
     cluster = rmq_stage.cluster
     victim = rmq_stage.choose_broker_with_clients(preferred=cluster.nodes[1])
-    mirrored = rmq_stage.replicated("ha.load", home=victim)  # a quorum queue too, if the stack mirrors none
+    mirrored = rmq_stage.replicated("ha.load", home=victim)  # on a stack without mirrors, this is a quorum queue
     quorum = rmq_stage.quorum("quorum.load", home=victim)
-    led_elsewhere = rmq_stage.replicated("ha.elsewhere", home=cluster.others(victim)[0])
-    workload = rmq_stage.workload(mirrored, quorum, led_elsewhere, rate=20)
+    workload = rmq_stage.workload(mirrored, quorum, rate=20)  # messages per second to each queue
     rmq_stage.add_backlog(workload, victim)  # queued and unacknowledged messages, which the kill could destroy
     synced_peers = cluster.replicas(mirrored).in_sync - {victim.name}
 
-    with workload.running():
-        rmq_stage.place_publishers(workload, led_elsewhere, victim)  # these lose their connection, but not their queue
-        with rmq_stage.chaos.inject(killed(cluster, victim)):
-            promoted = cluster.await_leader(mirrored, other_than=victim, within=seconds(15))
-            elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
-            # The victim stays down until the balancers have reacted, and clients are still served after that.
-            await_lasting_service(rmq_stage, workload, since=clock.now())
+    with workload.running(), rmq_stage.chaos.inject(killed(cluster, victim)):
+        promoted = cluster.await_leader(mirrored, other_than=victim, within=seconds(15))
+        elected = cluster.await_leader(quorum, other_than=victim, within=seconds(15))
+        # The victim stays down until the balancers have noticed, and clients are still served after that.
+        led_at = clock.now()
+        await_victim_marked_down(rmq_stage, victim)
+        await_lasting_service(rmq_stage, workload, since=led_at)
 
     judge(check_leader_was_in_sync(promoted, synced_peers, rmq_stage.series), check_leader_has_changed(elected, victim))
     # A balancer may route new connections to the victim until it notices the kill. Scenario N5 judges those attempts.
@@ -174,6 +174,14 @@ def choose_host_to_kill(stage: Stage) -> Node:
     if len(proxies) == 1:
         candidates = [node for node in candidates if node.address != proxies[0].address]
     return candidates[-1]
+
+
+@scenario("N1", requires=["quorum"], on_servers=True, observes=[kill_leader_node])
+def test_clients_are_served_in_time_when_a_busy_leader_is_killed(rmq_observe):
+    """The node also has a burst of publishes and clients of other queues, and misses declarations while it is down."""
+    kill = rmq_observe(kill_leader_node)
+
+    rmq_observe.verify_service(kill.history)
 
 
 @scenario(

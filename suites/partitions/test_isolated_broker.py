@@ -115,7 +115,7 @@ NEW_QUORUM_CHANNEL = "fresh, quorum"
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage):
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
     cluster = rmq_stage.cluster
-    victim = rmq_stage.choose_broker_with_clients(cluster.nodes[-1])  # G1's idle clients need the first one
+    victim = rmq_stage.choose_broker_with_clients(preferred=cluster.nodes[-1])  # the first one has the idle clients
     workload = rmq_stage.workload_led_by(victim)
     rmq_stage.add_backlog(workload, victim, rmq_stage.quorum("quorum.backlog", home=victim))
     watch = IsolationWatch(rmq_stage, workload, victim)  # it adds clients on the victim, which will have to move

@@ -80,12 +80,12 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
         workload.running(),
         stop_brokers_in_turn(rmq_stage, [first, *others], title, after_first=late.await_confirms) as stopped,
     ):
-        wait = stopped.start_alone(first)
-        solo_start = stopped.start_in_reverse(others)
+        wait = stopped.start_alone(first)  # it must not finish its boot
+        solo_start = stopped.start_in_reverse(others)  # the last one must, before broker 2 is started
 
     rmq_note(*user_backlog.traffic.notes)
     judge(check_waited(wait, rmq_stage.diagnose))
-    if solo_start is not None:  # under Khepri, no broker can start alone
+    if solo_start is not None:  # under Khepri, a boot needs a majority
         judge(check_solo_start(solo_start, rmq_stage.diagnose))
     judge(check_healthy(rmq_stage, measure_recovery(rmq_stage.events)))
     judge(check_messages_kept(parked, rmq_stage.diagnose))

@@ -166,7 +166,7 @@ def test_multicast_vrrp_has_one_holder_and_its_faults_take_effect(tmp_path):
         assert removed == 2
         file.write_text(text)
 
-    records = run(tmp_path, "4.3", select="test_failover.py")
+    records = run(tmp_path, "4.3", select="test_failover.py or test_health_checks.py")
 
     assert "V6" in records
     assert errors(records) == {}

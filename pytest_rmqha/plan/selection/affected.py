@@ -46,7 +46,7 @@ SCENARIOS: Mapping[Area, Collection[str]] = {
     # keepalived boots after a power cut, and may share its host with a broker.
     Area.VRRP: {*_VIP_FAULTS, "G19", "G20"},
     # A tracked script may ask for the state of a broker.
-    Area.TRACKING: {*_VIP_FAULTS, "G19", "G20", "N1", "N5", "V12", "P2", "P16"},
+    Area.TRACKING: {*_VIP_FAULTS, "G19", "G20", "N1", "V12", "P2", "P16"},
 }
 """The scenarios that can show a change of each area. Any other area can affect all of them."""
 FIRST_SUSPECTS: Mapping[Area, Collection[str]] = {

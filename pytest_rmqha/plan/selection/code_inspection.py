@@ -55,12 +55,12 @@ def find_faults(function: FunctionType) -> list[FunctionType]:
 
 
 def search_experiments(function: FunctionType) -> list[FunctionType]:
-    """Return the experiments that a function names, directly or through helpers outside this package."""
+    """Return the experiments that a function names, directly or through its helpers and the probes."""
     return [reached for reached in _find_reachable(function) if is_experiment(reached)]
 
 
 def search_faults(function: FunctionType) -> list[FunctionType]:
-    """Return the ``Fault`` factories that a function uses, directly or through helpers outside this package."""
+    """Return the ``Fault`` factories that a function uses, directly or through its helpers and the probes."""
     return [reached for reached in _find_reachable(function) if _returns_fault(reached)]
 
 
@@ -110,7 +110,9 @@ def _find_reachable(start: FunctionType) -> list[FunctionType]:
 
 
 def _is_helper(function: FunctionType) -> bool:
-    return not _is_in_package(function) and not is_experiment(function)
+    if _is_in_package(function):
+        return function.__module__.startswith("pytest_rmqha.probes.")  # some of them inject a fault
+    return not is_experiment(function)
 
 
 def _find_named(function: FunctionType) -> Iterator[FunctionType]:

@@ -76,6 +76,11 @@ def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> di
     return _measure_delays(stage, servers)
 
 
+def await_victim_marked_down(stage: Stage, victim: Node) -> None:
+    """Wait until no balancer sends AMQP clients to the killed broker. A timeout is no error, because V11 judges it."""
+    await_marked_down(stage, find_servers(stage, victim).amqp)
+
+
 def measure_detection(stage: Stage, servers: VictimServers, measured_amqp: dict[str, float]) -> Detection:
     """Return the detection times of the kill. ``measured_amqp`` is what ``await_marked_down`` has returned."""
     plugin_delays = _measure_delays(stage, servers.plugins)

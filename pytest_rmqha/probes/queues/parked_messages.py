@@ -51,7 +51,8 @@ def add_parked_messages(
         workload.require_messages_at_risk()
         _fill(stage, workload, queues, transient)
         if sudden:
-            stage.cluster.await_written("quorum.load")
+            quorum_queues = ["quorum.load"] if stage.series.has_mirrors else ["quorum.load", replicated]
+            stage.cluster.await_all_written(quorum_queues)
         yield
         workload.leave_out(lambda stream: stream.startswith("transient."))
 

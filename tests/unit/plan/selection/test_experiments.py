@@ -14,9 +14,16 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import killed
-from pytest_rmqha.plan.selection.code_inspection import find_experiments, find_faults, is_experiment, unwrap_function
+from pytest_rmqha.plan.selection.code_inspection import (
+    find_experiments,
+    find_faults,
+    is_experiment,
+    search_faults,
+    unwrap_function,
+)
 from pytest_rmqha.plan.selection.experiments import group_by_experiment
 from pytest_rmqha.plan.selection.tests import CollectedTest, Marks
+from pytest_rmqha.probes.definitions.shovels import fail_over_shovels
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from pytest_rmqha.scenarios.experiment import experiment, observes
 from pytest_rmqha.scenarios.stage import Stage
@@ -223,3 +230,10 @@ def test_test_with_declared_faults_is_searched_only_if_it_observes(fixtures, exp
 def test_fault_that_is_not_a_function_is_refused() -> None:
     with pytest.raises(UserInputError, match=r"'killed'.*faults=\[killed\]"):
         experiment(faults=["killed"])
+
+
+def test_fault_that_a_probe_injects_is_found():
+    def users_test(rmq_stage):
+        fail_over_shovels(rmq_stage, None, may_kill=True)
+
+    assert [fault.__name__ for fault in search_faults(users_test)] == ["killed"]

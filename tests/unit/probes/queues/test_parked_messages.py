@@ -33,6 +33,7 @@ def restart(monkeypatch):
         stub(workload, "publish_some", side_effect=lambda *_, **__: steps.append("park"))
         stub(workload, "await_progress", side_effect=lambda **_: steps.append("progress"))
         monkeypatch.setattr(Cluster, "await_messages", lambda *_: None)
+        monkeypatch.setattr(Cluster, "await_all_written", lambda _, queues: steps.extend(queues))
         monkeypatch.setattr(Cluster, "settled_messages", count)
         monkeypatch.setattr(parked_messages, "recovering_queues", lambda _stage: ending_with("queues answer"))
         workload.additions.append(lambda: ending_with("backlog is read"))
@@ -50,6 +51,13 @@ def test_messages_are_parked_before_the_load_and_counted_after_the_recovery(rest
 
     assert steps[:4] == ["park", "park", "progress", "restart"]
     assert steps[4:] == ["backlog is read", "queues answer", "count", "count", "progress"]
+
+
+@pytest.mark.parametrize(("version", "written"), [("3.10", {"quorum.load"}), ("4.3", {"quorum.load", "parked.ha"})])
+def test_sudden_fault_waits_until_the_quorum_queues_are_on_disk(restart, version, written):
+    _, steps = restart(version=version, sudden=True)
+
+    assert {"quorum.load", "parked.ha"} & set(steps[: steps.index("restart")]) == written
 
 
 @pytest.mark.parametrize(("left", "outcome"), [(100, Outcome.HELD), (99, Outcome.BROKEN), (101, Outcome.BROKEN)])

@@ -32,11 +32,12 @@ def stage(monkeypatch, steps):
     stub(stage, "workload", return_value=MagicMock(spec=Workload))
     for method in ("quorum", "mirrored"):
         stub(stage, method, side_effect=lambda name, home: name)
-    for method in ("add_backlog", "place_publishers", "verify_service"):
+    for method in ("add_backlog", "verify_service"):
         stub(stage, method, side_effect=getattr(steps, method))
     stub(stage.chaos, "inject", side_effect=steps.inject)
     monkeypatch.setattr(Cluster, "replicas", Mock(return_value=Mock(in_sync=frozenset({first.name, second.name}))))
     monkeypatch.setattr(Cluster, "await_leader", Mock(return_value=second))
+    monkeypatch.setattr(node_tests, "await_victim_marked_down", steps.await_victim_marked_down)
     monkeypatch.setattr(node_tests, "await_lasting_service", steps.await_lasting_service)
     monkeypatch.setattr(node_tests, "omit_attempts_routed_to_victim", Mock())
     return stage
@@ -48,16 +49,15 @@ def test_kill_strikes_the_loaded_broker_and_outlasts_the_reaction(stage, steps):
 
     assert [name for name, _, _ in steps.mock_calls] == [
         "add_backlog",
-        "place_publishers",
         "inject",
         "inject().__enter__",
+        "await_victim_marked_down",
         "await_lasting_service",
         "inject().__exit__",
         "verify_service",
     ]
     (kill,) = steps.inject.call_args.args
     assert (kill.targets, kill.is_crash) == (("rmq1",), True)
-    assert steps.place_publishers.call_args.args[1:] == ("ha.elsewhere", stage.cluster.nodes[0])
     assert [verdict.checker for verdict in verdicts] == ["a_mirror_in_sync_is_promoted", "another_leader_is_elected"]
 
 

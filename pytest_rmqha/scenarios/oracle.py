@@ -32,7 +32,6 @@ from pytest_rmqha.workload.history import History, Stream
 
 INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, redeliveries_are_flagged, order_is_kept)
 """The safety checkers that apply even where a loss is expected."""
-UNIVERSAL: tuple[Checker, ...] = (nothing_confirmed_is_lost, *INTEGRITY_CHECKERS)
 
 _STOPPED_BROKER = (Symptom.DEAD_BROKER, Symptom.NOT_RETRIED, Symptom.NO_LEADER)  # it closes its sessions itself
 STALL_SYMPTOMS: Mapping[str, tuple[Symptom, ...]] = {

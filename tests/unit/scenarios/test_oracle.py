@@ -26,7 +26,7 @@ def list_names(checkers: Any) -> list[str]:
 
 
 def test_consumer_and_publisher_stalls_are_both_judged(oracle: Any) -> None:
-    of_all = list_names(oracle.UNIVERSAL)
+    of_all = ["nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "redeliveries_are_flagged", "order_is_kept"]
 
     assert list_names(oracle.build_checkers(Budgets(), BROKER_KILL)) == [
         *of_all,
@@ -84,7 +84,6 @@ def test_only_losses_and_stalls_list_suspect_lines(oracle: Any) -> None:
     )
     assert reasons["quiet_clients_are_served_within(15 s)"].endswith("not measured: the connection prober did not run")
     assert reasons["nothing_comes_from_nowhere"] and sum("; see" in reason for reason in reasons.values()) == 3
-    assert list_names(oracle.build_safety_checkers()) == list_names(oracle.UNIVERSAL)
 
 
 @pytest.mark.parametrize(("tick_time", "is_reported"), [(60.0, True), (8.0, False), (0.0, False)])

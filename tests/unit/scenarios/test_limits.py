@@ -25,7 +25,7 @@ from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.probes.brokers.cluster_name import ClusterName
 from pytest_rmqha.probes.clients.connection_sample import ConnectionSample
 from pytest_rmqha.probes.ports.open_endpoints import EndpointFindings, GuestLogin
-from pytest_rmqha.scenarios.checks import make_diagnoser
+from pytest_rmqha.scenarios.checks import make_diagnoser, skip_diagnosis
 from pytest_rmqha.testing import (
     Count,
     History,
@@ -37,7 +37,6 @@ from pytest_rmqha.testing import (
     check_time,
     mark_time_limit,
     seconds,
-    skip_diagnosis,
 )
 from suites.general.test_healthy_stack import check_connections_served, check_endpoints
 from suites.partitions.test_isolated_broker import judge_isolated_broker

@@ -14,7 +14,9 @@ from pytest_rmqha.results.runs.manifest import read_manifest, write
 ROOT = Path(__file__).parents[4]
 STORED = ROOT / "tests/unit/results/runs/old_runs/format-3"
 FORMER = "suites/test_0_promises.py::test_the_remaining_brokers_carry_everybody"
-SOURCE_FILES = [*ROOT.glob("suites/**/*.py"), *ROOT.glob("pytest_rmqha/upgrade/**/*.py")]
+SOURCE_FILES = [*ROOT.glob("suites/**/*.py")]
+for package in ("probes", "application", "rollout", "servers/probes", "upgrade"):
+    SOURCE_FILES += ROOT.glob(f"pytest_rmqha/{package}/**/*.py")
 SOURCE = "\n".join(path.read_text() for path in SOURCE_FILES)
 SOURCE += "\n".join(UNIVERSAL_CHECKS)
 

@@ -34,7 +34,7 @@ from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.scenarios.queues import declare_quorum
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.node import count_checked_out, end_earlier_consumers
-from pytest_rmqha.workload.fault_intervals import find_fault_intervals
+from pytest_rmqha.workload.fault_intervals import FaultInterval, find_fault_intervals
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.outstanding import DEAD_SESSION_BUDGET
 from pytest_rmqha.workload.workload import Workload
@@ -383,7 +383,7 @@ class OrdinaryClients:
                 title=fault.title,
                 start=interval.injected,
                 healed=interval.healed,
-                gone=interval.gone,
+                gone=_find_end_of_effect(interval, events),
                 hits_leader=hits_leader,
                 hits_entry_point=not entry_point.isdisjoint(fault.targets),
                 hits_majority=fault.stops_cluster or 2 * len(brokers) > len(self.cluster.nodes),
@@ -392,6 +392,12 @@ class OrdinaryClients:
             )
             strikes.append(strike)
         return tuple(strikes)
+
+
+def _find_end_of_effect(fault: FaultInterval, events: Sequence[Event]) -> float:
+    """Return when the fault was gone, or when the scenario stopped waiting for a broker to recover from it unaided."""
+    given_up = [event.at for event in events if event.data.get("damaged_by") == fault.title]
+    return max([fault.gone, *given_up])
 
 
 def _have_started(status: OrdinaryStatus) -> bool:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import await_match, poll_until, seconds
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.findings.problems import Problem
+from pytest_rmqha.probes.events import find_last_injection
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Node
 
@@ -34,10 +36,17 @@ def await_disk_alarm(node: Node) -> None:
 
 
 def await_self_recovery(stage: Stage, node: Node) -> Sequence[Problem]:
-    """Wait for the stack to become healthy without any help. Return the problems that remain."""
-    return poll_until(
+    """Wait for the stack to recover from the latest fault without any help. Return the problems that remain.
+
+    A broker that does not recover delivers nothing to its consumers, so this wait then counts as part of the fault.
+    """
+    problems = poll_until(
         stage.stack.steady.problems,
         lambda remaining: not remaining,
         what=f"{node} to recover by itself",
         within=SELF_RECOVERY,
     )
+    if problems:
+        fault = find_last_injection(stage.events).subject
+        stage.timeline.add(EventKind.NOTE, node.service, "has not recovered by itself", damaged_by=fault)
+    return problems

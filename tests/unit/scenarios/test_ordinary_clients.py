@@ -19,6 +19,7 @@ from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.node import frozen, host_killed, killed
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.objectives import BROKER_KILL, Objectives
+from pytest_rmqha.probes.resources import disks
 from pytest_rmqha.scenarios import ordinary_clients
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.workload.workload import Access
@@ -264,6 +265,21 @@ def test_only_a_kill_is_known_to_leave_no_client_waiting(clients):
         clients.stack.timeline.add(EventKind.FAULT_INJECTED, fault.title)
 
     assert [strike.holds_clients for strike in collect(clients, *faults).strikes] == [False, True, True]
+
+
+@pytest.mark.parametrize("problems", [[], ["a replica is down"]], ids=["recovers", "needs a restart"])
+def test_fault_lasts_until_the_restart_only_if_its_broker_does_not_recover(clients, monkeypatch, problems):
+    start(clients)
+    timeline = clients.stack.timeline
+    full_disk = Fault("disk full", inject=Mock(), heal=Mock(), in_effect=Mock(), is_gone=Mock(), targets=("rmq1",))
+    for kind in (EventKind.FAULT_INJECTED, EventKind.FAULT_HEALED, EventKind.FAULT_GONE):
+        freed = timeline.add(kind, full_disk.title)
+    monkeypatch.setattr(disks, "poll_until", Mock(return_value=problems))
+
+    disks.await_self_recovery(Mock(timeline=timeline, events=timeline.events), Mock(service="rmq1"))
+
+    (strike,) = collect(clients, full_disk).strikes
+    assert (strike.gone > freed.at) is bool(problems)
 
 
 @pytest.fixture

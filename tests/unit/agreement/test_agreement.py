@@ -125,7 +125,7 @@ def test_mistake_is_reported_with_file_line_and_remedy(read: Read, old: str, new
         (b"", ":1: the file: got nothing"),
         (b"# nothing agreed yet\n", ":1: the file: got nothing"),
         (b"- a\n- b\n", ":1: the file: got a list; expected objectives, deviations"),
-        (b"P2 is fine\n", ":1: the file: got 'P2 is fine'"),
+        (b"P2 is slow\n", ":1: the file: got 'P2 is slow'"),
         (CLEAN.encode("latin-1"), r":9: text: got a byte of another encoding; expected UTF-8"),
         (b"objectives: []\n\x07\n", r":2: text: got the character U\+0007"),
         (

@@ -9,6 +9,7 @@ from pytest_rmqha.base.problems import SeveralProblems
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.yaml_models import Entries, Section, Text, YamlDocument
 from pytest_rmqha.formats.yaml_reader import YamlReader
+from tests.support.features import of_feature
 
 
 class Host(Section):
@@ -64,9 +65,8 @@ def test_deep_nesting_through_aliases_is_refused():
         read("".join(["hosts:\n- &a0 x\n", *levels]).encode())
 
 
-def test_readers_load_no_models_until_there_is_a_file():
-    readers = ("agreement.reader", "campaign.reader", "importers.loader")
-    imports = "".join(f"import pytest_rmqha.{reader}; " for reader in readers)
-    program = f"{imports}import sys; print('pytest_rmqha.formats.yaml_models' in sys.modules)"
+@pytest.mark.parametrize("reader", ["agreement.reader", "importers.loader", of_feature("campaign", "campaign.reader")])
+def test_reader_loads_no_models_until_there_is_a_file(reader):
+    program = f"import pytest_rmqha.{reader}; import sys; print('pytest_rmqha.formats.yaml_models' in sys.modules)"
 
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"
